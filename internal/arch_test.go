@@ -276,7 +276,7 @@ var rules = map[string]rule{
 	"internal/node/keeper": {
 		may: []string{
 			"dns/server", "internal/util/fileutil", "internal/util/peercred", "internal/util/resident", "internal/util/ticker", "runtime",
-			"runtime/netlink/firewall", "runtime/netlink/netns", "runtime/netlink/queries",
+			"runtime/netlink/fastdp", "runtime/netlink/firewall", "runtime/netlink/netns", "runtime/netlink/queries",
 		},
 		reason: "it keeps files, and knows neither containers nor keys",
 	},

@@ -22,7 +22,7 @@ func TestDockerHasOneHelper(t *testing.T) {
 	stop := func() {
 		t.Helper()
 		good(t, m.Weave("stop"))
-		prints(t, `^1\s*$`, m.Run, "pgrep", "-c", "^weave")
+		prints(t, `^1\s*$`, m.Run, "sh", "-c", "pgrep -l ^weave | grep -vc weave-keeper")
 		bad(t, m.Docker("start", "db"), "weave does not run on this host")
 	}
 	good(t, m.Run(earlier, "launch"))

@@ -89,6 +89,10 @@ func TestQueriesFollowTheDaemon(t *testing.T) {
 			if m, err := ask().ReadMsg(); err != nil || m.Rcode != theirs {
 				t.Errorf("the query after a stop: %v, %v", m, err)
 			}
+			if m, err := query(b.NS, "udp", own, "web.WeaVe.locaL.", mdns.TypeA); err != nil || m.Rcode != mdns.RcodeNameError {
+				t.Errorf("a name in the domain after a stop: %v, %v", m, err)
+			}
+			check("after a stop", map[string]int{"example.com.": theirs, "notweave.local.": theirs})
 			clean := func(commands ...string) {
 				t.Helper()
 				eventually(t, soon, func() error {
@@ -98,7 +102,6 @@ func TestQueriesFollowTheDaemon(t *testing.T) {
 					return nil
 				})
 			}
-			clean("nft list tables")
 			start()
 			check("after a launch", with)
 			must(t, h.KillAll())

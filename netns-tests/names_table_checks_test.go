@@ -127,7 +127,10 @@ func (s *runningSite) otherQuestions(c *rowContainer, up bool) []question {
 		all = append(all, forA("db").byTCP(), forPTR(s.local.addr))
 	}
 	if !up || len(c.attachedTo()) == 0 {
-		all = append(all, forA("web"), forA("shop"), forA("web.weave.local"), forA("shop.weave.local"))
+		all = append(all, forA("web"), forA("shop"))
+	}
+	if len(c.attachedTo()) == 0 {
+		all = append(all, forA("web.weave.local"), forA("shop.weave.local"))
 	}
 	return all
 }
@@ -348,6 +351,9 @@ func (s *runningSite) checkDown(t *testing.T, state string) {
 		return lab.Eventually(soon, func() error {
 			var d differences
 			s.compareOthers(&d, c, s.otherQuestions(c, false), false)
+			if q := forA("web.weave.local"); len(c.attachedTo()) > 0 {
+				d.compare(q, c.ask(q), noSuchName, "want")
+			}
 			s.compareRoutes(&d, c)
 			if len(d) == 0 {
 				s.compareLookUps(&d, c, false)

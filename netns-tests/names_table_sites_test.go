@@ -1,6 +1,7 @@
 package netnstests
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -198,8 +199,8 @@ func (s *runningSite) launch(t *testing.T) {
 	good(t, s.host.launch("--no-restart", s.far.ip))
 }
 
-// kill kills the daemon and waits until its process and its files are gone. A child that it was just starting has copies of them, and the
-// kernel drops the queries in a queue that closes.
+// kill kills the daemon and waits until its process is gone, and its keeper holds no query back. A child that it was just starting has copies
+// of its files, and the kernel drops waiting queries when a table goes.
 func (s *runningSite) kill(t *testing.T) {
 	t.Helper()
 	run := "/run"
@@ -215,10 +216,8 @@ func (s *runningSite) kill(t *testing.T) {
 		return nil
 	})
 	eventually(t, keeperTime+queryLimit, func() error {
-		for _, c := range s.subjects {
-			if queues, _ := os.ReadFile(c.machine.Path(fmt.Sprintf("/proc/%d/net/netfilter/nfnetlink_queue", c.pid))); len(queues) > 0 {
-				return fmt.Errorf("the queue of %s outlasts the daemon: %s", c.name, queues)
-			}
+		if _, err := os.Stat(s.host.Path(run + "/weave/taps.sock")); err == nil {
+			return errors.New("the keeper still waits for the next daemon")
 		}
 		return nil
 	})

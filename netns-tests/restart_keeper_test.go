@@ -214,7 +214,7 @@ func TestKeeperBridgesACrash(t *testing.T) {
 	})
 }
 
-// A keeper lets go of what the daemon has closed, and of everything if no daemon comes.
+// A keeper lets go of what the daemon has closed, and of the containers that end while no daemon runs. Until then it denies the domain.
 func TestKeeperLetsGo(t *testing.T) {
 	area.In(t, area.Long)
 	t.Parallel()
@@ -241,9 +241,22 @@ func TestKeeperLetsGo(t *testing.T) {
 		if m := k.answer(k.ask()); m.Rcode != keptDenial {
 			t.Errorf("the query that no daemon has come for: %v", m)
 		}
-		k.isEmpty()
+		if m, err := query(k.web.NS, "udp", keptServer, "db.weave.local.", mdns.TypeA); err != nil || m.Rcode != mdns.RcodeNameError {
+			t.Errorf("a name in the domain without a daemon: %v, %v", m, err)
+		}
+		files = countOpen(keeper, "socket:")
+		must(t, k.db.Close())
+		eventually(t, soon, func() error {
+			if n := countOpen(keeper, "socket:"); n > files-3 {
+				return fmt.Errorf("the keeper has %d sockets, and had %d before a container ended", n, files)
+			}
+			return nil
+		})
 		k.resume()
-		k.works()
+		nameAt(t, k.web.NS, keptServer, "web.", "10.2.1.1")
+		userRun(t, k.weave("stop"))
+		must(t, k.web.Close())
+		k.isEmpty()
 	})
 }
 

@@ -41,7 +41,8 @@ func TestRootlessLogout(t *testing.T) {
 			t.Errorf("stop returned before process %d ended", pid)
 		}
 	}
-	eventually(t, soon, func() error { // the keeper stays for some seconds
+	must(t, os.RemoveAll(u.RunDir()))
+	eventually(t, soon, func() error { // the keeper ends when it finds its socket gone
 		if left := u.Daemons(); len(left) > 0 {
 			return fmt.Errorf("processes %v outlived stop", left)
 		}

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"os"
 
 	"weave.example/weave/internal/node/keeper"
 	"weave.example/weave/internal/util/failure"
@@ -17,6 +18,12 @@ func (n *node) inheritTaps(_ context.Context, p *part) error {
 
 // openKeeper runs this daemon's keeper. It follows openResolver, which ends the previous daemon's.
 func (n *node) openKeeper(_ context.Context, p *part) error {
+	if n.bridge != nil {
+		n.bridge.KeepSenders(func(owner *os.File) {
+			fds := []int{int(owner.Fd()), n.bridge.NamespaceFD()}
+			n.keeper.Put(keeper.Item{Kind: keeper.Senders, Interface: n.bridge.Name(), FDs: fds})
+		})
+	}
 	p.loop(takeQueries, "run the keeper", func(ctx context.Context) error {
 		failure.Supervise(ctx, n.log, n.keeper.Run, "the helper process weave-keeper does not run; a crash would pause containers' traffic and names for longer")
 		return nil

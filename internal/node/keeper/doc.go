@@ -1,6 +1,6 @@
 // Package keeper carries the daemon's files in containers' namespaces over a restart or a crash.
 //
-// A keeper is a small process that each daemon starts with its first container. It gets a copy of each Item as the daemon opens it, and
+// A keeper is a small process that each daemon starts with its first item. It gets a copy of each Item as the daemon opens it, and
 // reads none of them while the daemon runs. That has three effects when the daemon ends, however it does:
 //
 //   - The daemon ends at once. The kernel takes some 10 ms to close the last copy of a netfilter socket, and closes a dying process's in turn.
@@ -12,11 +12,16 @@
 //	daemon ── Put, Drop, Leave ─► Keep ── taps.sock ──► Inherit(Tap), before frames flow
 //	                                   └─ names.sock ─► Inherit(Queries), when names can be answered
 //
-// The keeper ends once its queues are taken, or four seconds after its daemon: the copies keep their namespaces alive. The next daemon starts
-// a keeper of its own. After an upgrade it takes the items from another program, so the sockets and their messages must stay as they are.
+// The keeper ends when the next daemon or Release has taken its queues. The next daemon starts a keeper of its own. After an upgrade it takes
+// the items from another program, so the sockets and their messages must stay as they are.
 //
-// A daemon that leaves runtime.TransitRules also leaves a keeper, because no rule can read the sysctls of IP forwarding. After the four
-// seconds that keeper closes the containers' files, and follows the sysctls until the next daemon or Release connects to names.sock.
+// If nobody has come after four seconds, the keeper closes the TAPs and holds no query back. It then stays only while it has a duty:
+//
+//   - It denies the names in weave's domain, which must not reach other servers. A rule could only drop or reject them, and resolvers would
+//     then fail for every name that they try with that domain first. A queue keeps its namespace alive, so the keeper closes it once the
+//     namespace has neither a process nor a mount.
+//   - It follows the sysctls of IP forwarding for runtime.TransitRules, because no rule can read them.
+//   - It holds the file of Senders while the host has a kernel path, because the kernel deletes a table with its owner.
 //
 // A keeper must never get session keys, because a stale counter would repeat a nonce.
 //

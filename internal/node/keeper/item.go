@@ -28,6 +28,8 @@ const (
 	Disposable Kind = "disposable"
 	// Transit is the host's network namespace, in which the daemon leaves runtime.TransitRules.
 	Transit Kind = "transit"
+	// Senders are the file of fastdp.Devices.KeepSenders and the host's network namespace. The next daemon opens its own.
+	Senders Kind = "senders"
 )
 
 // sockets are the names of the keeper's sockets in the run directory.
@@ -41,13 +43,14 @@ func (k Kind) socket(run string) *net.UnixAddr {
 type Key struct {
 	Namespace runtime.Identity
 	Kind      Kind   `json:",omitempty"`
-	Interface string `json:",omitempty"` // of a Tap; the bridge for Transit
+	Interface string `json:",omitempty"` // of a Tap; the bridge for Transit and Senders
 }
 
 // An Item is a group of files in a namespace.
 type Item struct {
 	Key
 	Suffixes []string `json:",omitempty"` // of Queries: for dns.MayClaim
+	Domain   string   `json:",omitempty"` // of Queries: its names must not reach other servers
 	Watched  bool     `json:",omitempty"` // of Queries: see queries.Queue.Watch. A release that changes those rules must rename the field
 
 	// FDs are the descriptors. An os.File would join the runtime's poller, and wake the keeper for each packet.

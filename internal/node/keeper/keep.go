@@ -127,8 +127,8 @@ func follow(daemon *net.UnixConn) (map[Kind][]Item, error) {
 	return byKind, err
 }
 
-// bridge keeps the items of a daemon that has ended, until the next one has taken them or the deadline has passed. A connection or a socket
-// closes only after the items, so that the next daemon can open whatever it has not got.
+// bridge keeps the items of a daemon that has ended, until the next one has taken them. After the deadline it keeps only those that give it
+// a duty. A connection or a socket closes only after the items, so that the next daemon can open whatever it has not got.
 func bridge(items map[Kind][]Item, names, taps *net.UnixListener, deadline time.Time) {
 	socket := ticker.FileAt(names.Addr().String())
 	var others sync.WaitGroup
@@ -147,22 +147,32 @@ func bridge(items map[Kind][]Item, names, taps *net.UnixListener, deadline time.
 		holders = append(holders, hold(it))
 	}
 	next, err := acceptOwn(names, deadline)
+	if err != nil {
+		duties := []duty{denyNames(holders)}
+		for _, it := range items[Transit] {
+			duties = append(duties, onHost(it, followTransit))
+		}
+		for _, it := range items[Senders] {
+			duties = append(duties, onHost(it, holdSenders))
+		}
+		next, err = stay(duties, names, socket)
+	}
 	if err == nil {
 		defer next.Close()
 		_ = taps.Close()
 		others.Wait()
+		var open []Item
 		for _, h := range holders {
 			h.putBack()
+			if h.FDs != nil {
+				open = append(open, h.Item)
+			}
 		}
-		handOver(next, items[Queries])
+		handOver(next, open)
 	}
 	inParallel(holders, (*holder).close)
+	inParallel(items[Senders], Item.close)
 	others.Wait()
-	if err != nil && len(items[Transit]) > 0 {
-		if next, err := followTransit(items[Transit][0], names, socket); err == nil {
-			defer next.Close()
-		}
-	}
 	unlisten(names)
 }
 

@@ -129,7 +129,7 @@ func (x *interception) openQueue(open func() ([]*os.File, error)) (err error) {
 	if err != nil {
 		x.Log.Debug("cannot watch a container's DNS queue; its queries will block if the daemon stalls", "container", x.client.Addr(), "err", err)
 	}
-	x.kept = keeper.Item{Key: key, Watched: err == nil, FDs: rootless.Descriptors(x.files)}
+	x.kept = keeper.Item{Key: key, Domain: string(x.Cfg.Domain), Watched: err == nil, FDs: rootless.Descriptors(x.files)}
 	return nil
 }
 

@@ -17,6 +17,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/keeper"
 	"weave.example/weave/runtime/docker"
 	"weave.example/weave/runtime/sandbox"
 )
@@ -194,10 +195,14 @@ func (m *migration) launch(args ...string) error {
 	return nil
 }
 
-// stopWeave stops weave's daemon, if there is one, and keeps it from starting at boot.
+// stopWeave stops weave's daemon, if there is one, and keeps it from starting at boot. It also ends the keeper, which would deny Weave
+// Net's names and drop its VXLAN packets.
 func (m *migration) stopWeave(ctx context.Context) error {
-	_, err := m.StopForGood(ctx)
-	return err
+	if _, err := m.StopForGood(ctx); err != nil {
+		return err
+	}
+	keeper.Release(m.Dirs.Run)
+	return nil
 }
 
 // weaveReport returns the report of weave's daemon, which is empty if that does not answer.

@@ -3,6 +3,8 @@ package guest
 import (
 	"errors"
 	"net"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -11,8 +13,8 @@ import (
 )
 
 // Users and containers of a member put no frame on an encrypted kernel path, in the network weave or a created one, with or without a
-// daemon, and again after a firewall's reload has flushed the rules. A flush puts no traffic on the wire in clear and admits no stranger,
-// even if no daemon restores the rules.
+// daemon, and again after a firewall's reload has flushed the rules. A flush puts no traffic on the wire in clear and admits no stranger
+// and no user, even if no daemon restores the rules.
 func TestForged(t *testing.T) {
 	for _, c := range []struct {
 		name, by string
@@ -70,23 +72,59 @@ func TestForged(t *testing.T) {
 			s.passes(t)
 			weave(t, d.h[0], "stop")
 			keepsOut("without a daemon", forge)
-			d.a.nft("flush ruleset")
+			eventually(t, func() error {
+				if _, err := os.Stat(filepath.Join(d.h[0].RunDir, "taps.sock")); err == nil {
+					return errors.New("the keeper still waits for the next daemon")
+				}
+				return nil
+			})
+			d.a.flush()
 			s.passes(t)
 			d.wire.neverClear(t)
+			keepsOut("without a daemon and rules", forge)
 
 			third := newEnd(t, d.lab.Hosts[2], d.h[0], c.v6)
 			keepsOut("from a stranger, without rules", func(vni uint32) {
 				must(t, third.Do(func() error { return sendPayload(third, d.a, lab.VXLAN(vni, frame(marker))) }))
 			})
+			if c.by == "ipsec" && !c.v6 {
+				d.handsOverSenders(t)
+			}
 		})
 	}
 }
 
-// reload replaces all rules by the host's own, as a firewall's reload does, and waits for the daemon's repair.
-func (e *end) reload() {
+// handsOverSenders checks that a daemon has its table about senders before that of the keeper ends, and that a reset leaves neither.
+func (d *daemons) handsOverSenders(t *testing.T) {
+	t.Helper()
+	weave(t, d.h[0], "launch", "--resume")
+	if tables := d.a.nft("list tables"); strings.Contains(tables, "senders-a") || !strings.Contains(tables, "senders-b") {
+		t.Errorf("after a launch the host has\n%s", tables)
+	}
+	saved := d.a.nft("list ruleset")
+	if r := d.a.Run(t.Context(), nil, "flush ruleset\n"+saved, "nft", "-f", "-"); r.RC != 0 {
+		t.Errorf("the saved ruleset does not load: %v", r)
+	}
+	weave(t, d.h[0], "stop")
+	for i, e := range []*end{d.a, d.b} { // without a daemon and with one
+		weave(t, d.h[i], "reset", "--force")
+		if tables := e.nft("list tables"); strings.Contains(tables, "weave") {
+			t.Errorf("after a reset host%d has\n%s", i+1, tables)
+		}
+	}
+}
+
+// flush replaces all rules by the host's own, as a firewall's reload does.
+func (e *end) flush() {
 	e.t.Helper()
 	own := e.Run(e.t.Context(), nil, "", "nft", "list table inet labforger").Stdout // empty without a forger
 	e.nft("flush ruleset\n" + own)
+}
+
+// reload is like flush, and waits for the daemon's repair.
+func (e *end) reload() {
+	e.t.Helper()
+	e.flush()
 	eventually(e.t, func() error {
 		if !strings.Contains(e.nft("list tables"), "weave-fastdp") {
 			return errors.New("the daemon has not restored its rules")

@@ -33,6 +33,7 @@ type Devices struct {
 	mu        *sync.Mutex // guards the fields below; a host shares it with its segments
 	segment   uint16      // 0 for the host
 	rules     ruleState
+	senders   senderLock
 	meters    int               // callers of Meter that have not stopped
 	path      *Path             // nil while none is open
 	wireguard *wireguard.Device // nil while none has been opened

@@ -113,11 +113,14 @@ func (p *Path) needed(t Tunnel) bool {
 	return slices.ContainsFunc(p.allowed(), func(a netip.Addr) bool { return TunnelTo(a) == t })
 }
 
-// Close closes the sockets. Devices, entries and rules stay and keep working.
+// Close closes the sockets and the file of KeepSenders. Devices, entries and the other rules stay and keep working.
 func (p *Path) Close() {
 	p.d.mu.Lock()
 	defer p.d.mu.Unlock()
 	p.close()
+	_ = p.d.senders.owner.Close() // nil is allowed
+	p.d.senders.owner = nil
+	p.d.senders.settled.Store(false)
 }
 
 func (p *Path) close() {

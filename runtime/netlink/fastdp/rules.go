@@ -18,7 +18,7 @@ import (
 
 // Tables returns the nftables tables of a bridge's kernel path.
 func Tables(bridge string) []nft.Table {
-	return []nft.Table{guardTable(bridge), scopeTable(bridge), xfrm.Table(bridge)}
+	return append(senderTables(bridge), guardTable(bridge), scopeTable(bridge), xfrm.Table(bridge))
 }
 
 // RepairFastRules rewrites those of the Tables that another program has changed, and removes those that are not wanted.
@@ -100,11 +100,18 @@ type guardChain struct {
 	rules []nft.Expr
 }
 
+func (g guardChain) addTo(b *nft.Batch) {
+	b.AddBaseChain(g.name, g.hook)
+	for _, rule := range g.rules {
+		b.Rule(g.name, rule)
+	}
+}
+
 // guardChains returns the chains that the guard table needs and the kernel supports.
 func (d *Devices) guardChains() []guardChain {
 	s, port := &d.rules, uint16(d.rules.port)
 	raw := func(hook uint32) nft.Hook { return nft.Hook{Num: hook, Priority: nft.PriorityRaw} }
-	var input, prerouting, output, postrouting []nft.Expr
+	var input, prerouting, output []nft.Expr
 	for _, ip := range nft.IPs {
 		from, to, peers := ip.UDPPeer(port, true), ip.UDPPeer(port, false), "on"+ip.Suffix
 		input = append(input, nft.Seq(from, nft.NotInSet(peers, nft.R0), nft.Count(), nft.Drop()))
@@ -116,33 +123,44 @@ func (d *Devices) guardChains() []guardChain {
 			output = append(output, nft.Seq(to, nft.InSet(peers, nft.R0), nft.NoTrack(), nft.Accept()))
 		}
 	}
-	if !s.noSenders {
-		other := nft.Seq(nft.Proto(unix.IPPROTO_UDP), nft.DestPort(port))
-		daemon := nft.Seq(nft.Transport(0, 2, nft.R0), nft.Is(nft.R0, nft.U16(port-1)...), nft.MetaIs(unix.NFT_META_SKUID, nft.Native32(uint32(os.Geteuid()))...))
-		postrouting = []nft.Expr{
-			nft.Seq(nft.MetaIs(unix.NFT_META_IIFNAME, []byte(DevicePrefix(d.bridge))...), nft.Accept()),
-			nft.Seq(other, daemon, nft.Accept()),
-			nft.Seq(other, nft.FromSocket(), nft.Count(), nft.Drop()),
-			nft.Seq(other, nft.FromOwnAddress(), nft.Count(), nft.Drop()),
-		}
-	}
 	return slices.DeleteFunc([]guardChain{
 		{"input", raw(nft.Input), input},
 		{"prerouting", raw(nft.Prerouting), prerouting},
 		{"output", raw(nft.Output), output},
 		{"pinned", raw(nft.Output), s.pinRules()},
-		{"postrouting", nft.Hook{Num: nft.Postrouting, Priority: nft.PrioritySNAT + 100}, postrouting},
+		d.senderChain(),
 	}, func(c guardChain) bool { return len(c.rules) == 0 })
 }
 
-// namesSender reports whether the kernel tells the hook postrouting which device a packet came from, as it does since Linux 5.5.
-func namesSender() bool {
+// senderChain returns the chain about this host's senders. It has no rules if the kernel does not support them.
+func (d *Devices) senderChain() guardChain {
+	g := guardChain{name: "postrouting", hook: nft.Hook{Num: nft.Postrouting, Priority: nft.PrioritySNAT + 100}}
+	if d.rules.noSenders {
+		return g
+	}
+	port := uint16(d.rules.port)
+	other := nft.Seq(nft.Proto(unix.IPPROTO_UDP), nft.DestPort(port))
+	daemon := nft.Seq(nft.Transport(0, 2, nft.R0), nft.Is(nft.R0, nft.U16(port-1)...), nft.MetaIs(unix.NFT_META_SKUID, nft.Native32(uint32(os.Geteuid()))...))
+	g.rules = []nft.Expr{
+		nft.Seq(nft.MetaIs(unix.NFT_META_IIFNAME, []byte(DevicePrefix(d.bridge))...), nft.Accept()),
+		nft.Seq(other, daemon, nft.Accept()),
+		nft.Seq(other, nft.FromSocket(), nft.Count(), nft.Drop()),
+		nft.Seq(other, nft.FromOwnAddress(), nft.Count(), nft.Drop()),
+	}
+	return g
+}
+
+// namesSender reports whether the kernel tells the hook postrouting which device a packet came from.
+func namesSender() bool { return linuxFrom(5, 5) }
+
+// linuxFrom reports whether the kernel has at least this version.
+func linuxFrom(wantMajor, wantMinor int) bool {
 	var u unix.Utsname
 	var major, minor int
 	if unix.Uname(&u) == nil {
 		_, _ = fmt.Sscanf(unix.ByteSliceToString(u.Release[:]), "%d.%d", &major, &minor)
 	}
-	return major > 5 || major == 5 && minor >= 5
+	return major > wantMajor || major == wantMajor && minor >= wantMinor
 }
 
 // admitSenders leaves out the rules about this host's senders, which the kernel does not support.
@@ -174,12 +192,12 @@ func (d *Devices) startGuard() error {
 	return d.writeGuard()
 }
 
-// stopGuard removes the guard table and the scope table. A kernel without nf_tables has neither.
+// stopGuard removes the tables of the guard, the senders and the scope. A kernel without nf_tables has none.
 func (d *Devices) stopGuard() {
 	d.rules = ruleState{removed: true}
 	failure.Note(d.log, nil, sendersAdmitted)
 	d.removeMeter()
-	if err := errors.Join(nft.Remove(d.ns, scopeTable(d.bridge)), nft.Remove(d.ns, guardTable(d.bridge))); err != nil {
+	if err := errors.Join(d.unlockSenders(), nft.Remove(d.ns, scopeTable(d.bridge)), nft.Remove(d.ns, guardTable(d.bridge))); err != nil {
 		d.log.Debug("cannot remove the kernel path's rules", "err", err)
 	}
 }
@@ -247,10 +265,7 @@ func (d *Devices) writeGuard() error {
 	b.AddTable()
 	b.AddAddrSets("on", d.rules.allowed)
 	for _, g := range d.guardChains() {
-		b.AddBaseChain(g.name, g.hook)
-		for _, rule := range g.rules {
-			b.Rule(g.name, rule)
-		}
+		g.addTo(b)
 	}
 	conn, err := nft.Open(d.ns)
 	if err != nil {

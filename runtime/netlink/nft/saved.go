@@ -44,7 +44,7 @@ func Mark(to, value uint32) Expr {
 // A copy is therefore another table, and ends with the command that loads it. Under the same name, the kernel would refuse the whole ruleset.
 //
 // Such a table cannot be listed by its name. nft 0.9.8 does not know owners, and prints flags that it cannot read. Owners are therefore only
-// for namespaces whose rules the daemon does not watch.
+// for namespaces whose rules the daemon does not watch, and for rules that must never be missing.
 func (t Table) Owned() Table { return Table{t.Family, t.Name + " "} }
 
 // stamp is the type of an entry in the user data of the rules that a Batch appends. Other programs ignore it, so a copy lacks it.
