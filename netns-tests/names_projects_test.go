@@ -1,6 +1,8 @@
 package netnstests
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -20,7 +22,7 @@ const (
 	shopFile = `
 services:
   web: {IMAGE, networks: [default, zone, yard] LINKS}
-  api: {IMAGE, networks: {default: {aliases: [mail.example.com]}, zone: {}}}
+  api: {IMAGE, networks: {default: {aliases: [mail.example.com, backend]}, zone: {}}}
   mydb: {IMAGE}
   db: {IMAGE}
   cache: {IMAGE, networks: [local, zone]}
@@ -62,6 +64,7 @@ func TestEngineProjectNames(t *testing.T) {
 					t.Run("search with "+s.driver, s.prefersContainers)
 				}
 			}
+			t.Run("equal projects", woven.keepsProjectsApart) // last, because the far host dies
 		})
 	}
 }
@@ -108,12 +111,18 @@ func startProjects(t *testing.T, engine string) (woven, twin *projectSite) {
 
 func (s *projectSite) up(t *testing.T, h engineHost, project, file, services string) {
 	t.Helper()
+	good(t, s.compose(t, h, project, file, "up -d --no-deps "+services))
+}
+
+// compose runs a command of Compose for a project.
+func (s *projectSite) compose(t *testing.T, h engineHost, project, file, command string) lab.Result {
+	t.Helper()
 	links, socket := `, links: ["mydb:db"]`, "/run/docker.sock"
 	if h.engine == "podman" {
 		links, socket = "", "/run/podman/podman.sock"
 	}
 	writeOn(t, h.Machine, "/run/compose.yaml", strings.NewReplacer("IMAGE", "image: "+lab.ImageName, "DRIVER", s.driver, "LINKS", links).Replace(file))
-	good(t, h.RunEnv([]string{"DOCKER_HOST=unix://" + socket}, "", words("docker-compose -f /run/compose.yaml -p %s up -d --no-deps %s", project, services)...))
+	return h.RunEnv([]string{"DOCKER_HOST=unix://" + socket}, "", words("docker-compose -f /run/compose.yaml -p %s %s", project, command)...)
 }
 
 // naming returns a function that replaces the addresses in a result by the names of their containers.
@@ -166,14 +175,14 @@ func compareNetworks(t *testing.T, woven, twin *projectSite) {
 	}
 	twin.finds(t, "shop-cache-1", map[string]string{"cache": "shop-cache-1"})
 	woven.finds(t, "shop-cache-1", map[string]string{"cache": "shop-cache-1 shop-cache-1"}) // with the far host's replica
-	woven.finds(t, "shop-web-1", map[string]string{"api.weave.local": "shop-api-1", "api.zone": "blog-api-1 shop-api-1"})
+	woven.finds(t, "shop-web-1", map[string]string{"api.weave.local": "shop-api-1", "api.zone": "shop-api-1"})
 	woven.finds(t, "shop-cache-1", map[string]string{"nearest.cache": "shop-cache-1"})
-	// Only blog's api is on this host, and it is not in shop's network.
-	nearest := map[string]string{"nearest.api": "shop-api-1", "nearest.api.shop_default": "shop-api-1", "nearest.api.zone": "blog-api-1"}
-	woven.finds(t, "shop-web-1", nearest)
-	for _, name := range []string{"nearest.api.shop_default", "nearest.api.zone"} {
-		if got := woven.naming(t)(good(t, woven.near.weave("dns-lookup", name))); got != nearest[name] {
-			t.Errorf("dns-lookup finds %s under %s, want %s", got, name, nearest[name])
+	// Only blog's api is on this host, and it is not in shop's network. The host belongs to neither project.
+	woven.finds(t, "shop-web-1", map[string]string{"nearest.api": "shop-api-1", "nearest.api.shop_default": "shop-api-1", "nearest.api.zone": "shop-api-1"})
+	onHost := map[string]string{"nearest.api.shop_default": "shop-api-1", "nearest.api.zone": "blog-api-1", "api.zone": "blog-api-1 shop-api-1"}
+	for name, want := range onHost {
+		if got := woven.naming(t)(good(t, woven.near.weave("dns-lookup", name))); got != want {
+			t.Errorf("dns-lookup finds %s under %s, want %s", got, name, want)
 		}
 	}
 	if got := woven.naming(t)(lookedUp(enter(t, woven.near, "shop-web-1")[0].lookUp("api"), "api")); got != "shop-api-1" {
@@ -294,7 +303,7 @@ func (s *projectSite) followsLinks(t *testing.T) {
 	}
 }
 
-// followsOrder checks which of Docker's networks is the first.
+// followsOrder checks which of Docker's networks is the first. With weave, the order does not matter for a service of the asker's project.
 func (s *projectSite) followsOrder(t *testing.T) {
 	for _, c := range []struct{ network, create, connect, want string }{
 		{"aa", "--internal", "", "shop-api-1"},
@@ -302,9 +311,13 @@ func (s *projectSite) followsOrder(t *testing.T) {
 		{"zz", "", "--gw-priority 1", "blog-api-1"},
 	} {
 		good(t, s.near.client(words("network create -d %s %s %s", s.driver, c.create, c.network)...))
-		good(t, s.near.client(words("network connect --alias api --alias in-%s %[1]s blog-api-1", c.network)...))
+		good(t, s.near.client(words("network connect --alias api --alias backend --alias in-%s %[1]s blog-api-1", c.network)...))
 		good(t, s.near.client(words("network connect %s %s shop-web-1", c.connect, c.network)...))
-		s.finds(t, "shop-web-1", map[string]string{"in-" + c.network: "blog-api-1", "api": c.want})
+		want := map[string]string{"in-" + c.network: "blog-api-1", "backend": c.want, "api": c.want}
+		if s.driver != "bridge" {
+			want["api"] = "shop-api-1"
+		}
+		s.finds(t, "shop-web-1", want)
 		good(t, s.near.client("network", "disconnect", c.network, "shop-web-1"))
 	}
 }
@@ -326,4 +339,193 @@ func (s *projectSite) prefersContainers(t *testing.T) {
 	})
 	good(t, s.near.client("network", "connect", "shop_local", "seeker")) // Docker must still update resolv.conf
 	s.finds(t, "seeker", map[string]string{"shop-cache-1": "shop-cache-1"})
+}
+
+// equalFile is the file of the projects p and q. Each has one service with data in each kind of network: store in its separate one, queue in
+// front, which they share, db in the default network, and cache by a label beside its bridge. app and tool ask for them.
+const equalFile = `
+services:
+  app: {IMAGE, depends_on: [store], networks: {default: {}, front: {aliases: [site]}, weave: {}}}
+  tool: {IMAGE, networks: [local], labels: {weave: "true"}}
+  store: {IMAGE, networks: [default], volumes: ["store:/data"]}
+  queue: {IMAGE, networks: {front: {aliases: [jobs]}}, labels: {weave.single: "true"}}
+  db: {IMAGE, networks: [weave], labels: {weave.single: "true"}}
+  cache: {IMAGE, networks: [local], labels: {weave: "true"}, volumes: ["cache:/data"]}
+volumes: {store: {}, cache: {}}
+networks: {default: {driver: DRIVER}, local: {driver: bridge}, front: {external: true}, weave: {external: true}}
+`
+
+// A projectRow says which containers the names lead an asker to. The empty string stands for no answer.
+type projectRow struct{ from, names, want string }
+
+// Rows for equalFile. The containers in ofFarHost run there, and all others on the near host, whose engine knows them too.
+var (
+	ofFarHost = []projectRow{
+		{"p-app-1", "store store.weave.local store.p_default tasks.store nearest.store", "p-store-1"},
+		{"p-app-1", "queue queue.weave.local queue.front tasks.queue nearest.queue", "p-queue-1"},
+		{"p-app-1", "db db.weave.local db.weave tasks.db nearest.db", "p-db-1"},
+		{"p-app-1", "cache", "p-cache-1"},
+		{"p-tool-1", "cache cache.weave.local", "p-cache-1"},
+		{"p-tool-1", "db", "p-db-1"},
+	}
+	ofNearHost = []projectRow{
+		{"q-app-1", "store store.weave.local store.front", "q-store-1"},
+		{"q-app-1", "queue queue.weave.local queue.front", "q-queue-1"},
+		{"q-app-1", "db db.weave.local db.weave", "q-db-1"},
+		{"q-tool-1", "cache cache.weave.local", "q-cache-1"},
+		{"q-tool-1", "db", "q-db-1"},
+		{"p-app-1", "app app.weave.local app.front app.weave tasks.app", "p-app-1"},
+		{"p-tool-1", "app", "p-app-1"},
+		{"q-tool-1", "app", "q-app-1"},
+		{"p-app-1", "site site.front", "p-app-1 q-app-1"},
+		{"p-app-1", "q-db-1", "q-db-1"},
+		{"p-app-1", "store.front", "q-store-1"}, // p has none there
+		{"shop-web-1", "app.front site", "p-app-1 q-app-1"},
+		{"shop-web-1", "queue queue.weave.local queue.front jobs db.weave cache.weave", ""},
+	}
+)
+
+// projectTable asks the questions of rows in the near host's containers, without starting a process.
+type projectTable struct {
+	askers map[string]*asker
+	named  func(result string) string
+}
+
+// check returns an error for each name that does not lead to its row's containers.
+func (n *projectTable) check(rows ...projectRow) error {
+	var errs []error
+	for _, row := range rows {
+		for name := range strings.FieldsSeq(row.names) {
+			if got := n.answer(row.from, name); got != row.want {
+				errs = append(errs, fmt.Errorf("%s in %s: %q, want %q", name, row.from, got, row.want))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func (n *projectTable) answer(from, name string) string {
+	got := n.askers[from].ask(forA(name))
+	if got == noSuchName || got == noRecords {
+		return ""
+	}
+	return n.named(got)
+}
+
+// holds waits until all rows hold. A failure does not end the test.
+func (n *projectTable) holds(t *testing.T, when string, rows ...projectRow) {
+	t.Helper()
+	if err := lab.Eventually(soon, func() error { return n.check(rows...) }); err != nil {
+		t.Errorf("%s: %v", when, err)
+	}
+}
+
+// vanish waits until the rows' names give no answer. Until then they may lead only to their own containers.
+func (n *projectTable) vanish(t *testing.T, when string, rows ...projectRow) {
+	t.Helper()
+	eventually(t, settle, func() (err error) {
+		for _, row := range rows {
+			for name := range strings.FieldsSeq(row.names) {
+				switch got := n.answer(row.from, name); got {
+				case "":
+				case row.want:
+					err = fmt.Errorf("%s: %s in %s still leads to %s", when, name, row.from, got)
+				default:
+					t.Fatalf("%s: %s in %s leads to %s", when, name, row.from, got)
+				}
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// keepsProjectsApart checks the names of two projects with equal services, while p's run, are stopped, and are away with their host.
+func (s *projectSite) keepsProjectsApart(t *testing.T) {
+	const holders = "p-store-1 p-queue-1 p-db-1 p-cache-1"
+	table := s.startEqualProjects(t)
+	table.holds(t, "running", slices.Concat(ofFarHost, ofNearHost)...)
+	for _, name := range []string{"db", "queue.front"} {
+		if r := s.near.weave("dns-lookup", name); r.Stdout != "" {
+			t.Errorf("the host gets one of two single services: %v", r)
+		}
+	}
+	s.traces(t, "shop-web-1 queue.front", "p/queue", "q/queue")
+	s.traces(t, "p/app store", "p-store-1")
+
+	r := s.compose(t, s.near, "p", equalFile, "up -d app")
+	bad(t, r, "--no-deps")
+	bad(t, r, "weave.single=false")
+	good(t, s.near.client("rm", "-f", "p-store-1"))
+
+	// No other container gets a single name, by an alias or by dns-add.
+	good(t, s.near.client(words("run -d --name spare --network p_default --network-alias store --network-alias p-store-1 %s", lab.ImageName)...))
+	prints(t, "spare.* runs without its name", s.near.weave, "status")
+	bad(t, s.near.weave("dns-add", "spare", "-h", "store"), "--move")
+	bad(t, s.near.weave("dns-add", "p-app-1", "-h", "jobs"), "--move")
+	table.named = s.namingLabelled(t)
+	table.holds(t, "beside an alias", ofFarHost[0], projectRow{"p-app-1", "p-store-1", "p-store-1"}, projectRow{"p-app-1", "spare", "spare"})
+
+	good(t, s.far.client(words("kill %s", holders)...))
+	table.vanish(t, "stopped", ofFarHost...)
+	table.holds(t, "stopped", ofNearHost...)
+	if out := s.traces(t, "p/app store", "stopped"); strings.Contains(out, "q-store-1") {
+		t.Errorf("trace takes the store of q:\n%s", out)
+	}
+
+	good(t, s.far.client(words("start %s", holders)...))
+	table.named = s.namingLabelled(t)
+	table.holds(t, "started again", ofFarHost...)
+	must(t, s.far.Host.Cut(true), s.far.Crash())
+	table.vanish(t, "away", ofFarHost...)
+	table.holds(t, "away", ofNearHost...)
+
+	good(t, s.near.weave("dns-add", "spare", "-h", "store", "--move"))
+	table.holds(t, "moved", append(ofNearHost, projectRow{"p-app-1", ofFarHost[0].names, "spare"})...)
+}
+
+// startEqualProjects starts p and q. The store of q is also in front, which comes before p_default in Docker's order. shop's web joins the
+// shared networks as a container of neither project.
+func (s *projectSite) startEqualProjects(t *testing.T) *projectTable {
+	good(t, s.near.client("network", "create", "-d", s.driver, "front"))
+	s.up(t, s.near, "q", strings.Replace(equalFile, "networks: [default]", "networks: [default, front]", 1), "")
+	s.up(t, s.near, "p", equalFile, "app tool")
+	if s.far.engine == "podman" {
+		good(t, s.far.client("network", "create", "--ignore", "-d", s.driver, "front"))
+	} else {
+		succeeds(t, s.far.client, "network", "inspect", "front", "p_default")
+	}
+	s.up(t, s.far, "p", equalFile, "store queue db cache")
+	good(t, s.near.client("network", "connect", "front", "shop-web-1"))
+	good(t, s.near.client("network", "connect", "weave", "shop-web-1"))
+
+	table := &projectTable{askers: map[string]*asker{}}
+	containers := words("p-app-1 p-tool-1 q-app-1 q-tool-1 shop-web-1")
+	for i, a := range enter(t, s.near, containers...) {
+		table.askers[containers[i]] = a
+	}
+	table.named = s.namingLabelled(t)
+	return table
+}
+
+// namingLabelled is like naming, and also knows the caches' addresses in weave, which their engines do not.
+func (s *projectSite) namingLabelled(t *testing.T) func(result string) string {
+	named := s.naming(t)
+	caches := map[string]string{address(t, s.far.Machine, "p-cache-1"): "p-cache-1", address(t, s.near.Machine, "q-cache-1"): "q-cache-1"}
+	return func(result string) string { return cmp.Or(caches[result], named(result)) }
+}
+
+// traces checks that weave trace, given a source and a target, says all of want. It returns the output.
+func (s *projectSite) traces(t *testing.T, ends string, want ...string) string {
+	t.Helper()
+	r := s.near.weave(words("trace %s 80", ends)...)
+	out := r.Stdout + r.Stderr
+	for _, text := range want {
+		if !strings.Contains(out, text) {
+			t.Errorf("want %q: %v", text, r)
+		}
+	}
+	return out
 }

@@ -130,7 +130,16 @@ func networksOfRelease(t *testing.T, release string) {
 		recordState(t, m.StateFile(), release, "engines.db")
 		return
 	}
+	// A service with a named volume that runs on both hosts stays on both.
+	const files = "run -d --name shop-files-1 --net front --network-alias files -v files:/files " +
+		"-l com.docker.compose.project=shop -l com.docker.compose.service=files -l com.docker.compose.container-number=1 " + lab.ImageName
+	good(t, peer.Docker(words(files)...))
+	good(t, m.Docker(words(files)...))
 	relaunch()
+	good(t, m.Docker("restart", "-t", "0", "shop-files-1"))
+	for _, host := range ms {
+		prints(t, `^\S+\n\S+$`, host.Weave, "dns-lookup", "files.front")
+	}
 	good(t, m.Docker(words("network create -d weavemesh --subnet 10.6.0.0/24 -o com.example.owner=x owned")...))
 	succeeds(t, peer.Docker, "run", "--rm", "--net", "owned", lab.ImageName, "true")
 	populate(60)

@@ -20,7 +20,7 @@ volumes: {files: {}}
 networks: {default: {driver: weavemesh, ipam: {driver: weavemesh}}}
 `
 
-// A service with the label weave.single stays with its first host, and one with a volume is pointed out.
+// A service with the label weave.single stays with its first host, and so does one with a named volume, unless its label says otherwise.
 func TestDockerSingle(t *testing.T) {
 	area.In(t, area.Docker)
 	t.Parallel()
@@ -42,8 +42,14 @@ func TestDockerSingle(t *testing.T) {
 
 	good(t, compose(one, "up -d --no-deps api"))
 	succeeds(t, two.Docker, "network", "inspect", "shop_default")
+	refused := compose(two, "up -d --no-deps api")
+	bad(t, refused, "--no-deps")
+	bad(t, refused, "weave.single=false")
+	prints(t, "shop/api belongs to", two.Weave, "status")
+	replicated := strings.Replace(singleCompose, "depends_on:", `labels: {weave.single: "false"}, depends_on:`, 1)
+	must(t, os.WriteFile(file, []byte(replicated), 0o644))
 	good(t, compose(two, "up -d --no-deps api"))
-	prints(t, "shop/api has a named volume", two.Weave, "status")
+	prints(t, `^\S+\n\S+$`, one.Weave, "dns-lookup", "api.shop_default")
 
 	// Both start it in a partition. Docker's DNS must not lead to the loser, even when the winner is gone.
 	must(t, two.Host.Cut(true))

@@ -10,6 +10,7 @@ cache=${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/weave
 root=$(scripts/current-root.sh)
 netavark=$(scripts/old-netavark.sh) || echo "Going on without netavark 1.4; what needs it is skipped." >&2
 proxies=$(scripts/proxies.sh) || echo "Going on without Traefik; what needs it is skipped." >&2
+postgres=$(scripts/postgres.sh) || echo "Going on without PostgreSQL; what needs it is skipped." >&2
 
 mkdir -p "$cache/releases"
 tmp=$(mktemp -d "$cache/run.XXXXXX") # on a disk, as the engines' storage requires
@@ -25,8 +26,8 @@ fi
 # The tests see only that root file system. Their writes to it go to an overlay in memory.
 # shellcheck disable=SC2016 # for the inner shell
 unshare --mount --propagation private bash -ec '
-  lower=$1 tmp=$2 tree=$3 tests=$4 weave=$5 netavark=$6 proxies=$7 root=$2/root
-  shift 7
+  lower=$1 tmp=$2 tree=$3 tests=$4 weave=$5 netavark=$6 proxies=$7 postgres=$8 root=$2/root
+  shift 8
   mount -t tmpfs tmpfs "$root"
   mkdir "$root/upper" "$root/work" "$root/all"
   mount -t overlay -o "lowerdir=$lower,upperdir=$root/upper,workdir=$root/work" overlay "$root/all"
@@ -52,10 +53,14 @@ unshare --mount --propagation private bash -ec '
     mkdir -p opt/proxies
     mount --bind -o ro "$proxies" opt/proxies
   fi
+  if [ -n "$postgres" ]; then
+    mkdir -p opt/postgres
+    mount --bind -o ro "$postgres" opt/postgres
+  fi
   pivot_root . old
   cd /weave/netns-tests
   umount -l /old
   unset XDG_CACHE_HOME
   export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root TMPDIR=/tmp WEAVE_BIN=/opt/weave
   echo "Docker $(dockerd --version | cut -d" " -f3) $(podman --version)"
-  exec /opt/tests "$@"' bash "$root" "$tmp" "$PWD" "$(realpath "$NETNS_TESTS")" "$(realpath "$WEAVE_BIN")" "$netavark" "$proxies" "$@"
+  exec /opt/tests "$@"' bash "$root" "$tmp" "$PWD" "$(realpath "$NETNS_TESTS")" "$(realpath "$WEAVE_BIN")" "$netavark" "$proxies" "$postgres" "$@"
