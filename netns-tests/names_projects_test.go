@@ -490,6 +490,10 @@ func (s *projectSite) keepsProjectsApart(t *testing.T) {
 // shared networks as a container of neither project.
 func (s *projectSite) startEqualProjects(t *testing.T) *projectTable {
 	good(t, s.near.client("network", "create", "-d", s.driver, "front"))
+	if s.near.engine == "podman" { // setup-podman leaves that to the user
+		good(t, s.near.client("network", "create", "-d", "weave", "weave"))
+		good(t, s.far.client("network", "create", "--ignore", "-d", "weave", "weave"))
+	}
 	s.up(t, s.near, "q", strings.Replace(equalFile, "networks: [default]", "networks: [default, front]", 1), "")
 	s.up(t, s.near, "p", equalFile, "app tool")
 	if s.far.engine == "podman" {
