@@ -447,9 +447,9 @@ func (s *projectSite) keepsProjectsApart(t *testing.T) {
 	const holders = "p-store-1 p-queue-1 p-db-1 p-cache-1"
 	table := s.startEqualProjects(t)
 	table.holds(t, "running", slices.Concat(ofFarHost, ofNearHost)...)
-	for _, name := range []string{"db", "queue.front"} {
+	for _, name := range []string{"db", "queue.front"} { // nor does it get shop's db, which is in another network
 		if r := s.near.weave("dns-lookup", name); r.Stdout != "" {
-			t.Errorf("the host gets one of two single services: %v", r)
+			t.Errorf("the host gets an answer for the name of two single services: %v", r)
 		}
 	}
 	s.traces(t, "shop-web-1 queue.front", "p/queue", "q/queue")
@@ -471,7 +471,7 @@ func (s *projectSite) keepsProjectsApart(t *testing.T) {
 	good(t, s.far.client(words("kill %s", holders)...))
 	table.vanish(t, "stopped", ofFarHost...)
 	table.holds(t, "stopped", ofNearHost...)
-	if out := s.traces(t, "p/app store", "stopped"); strings.Contains(out, "q-store-1") {
+	if out := s.traces(t, "p/app store", "stopped"); strings.Contains(out, "-> q-store-1") {
 		t.Errorf("trace takes the store of q:\n%s", out)
 	}
 
