@@ -62,6 +62,8 @@ func TestDockerFailoverPage(t *testing.T) {
 		t.Errorf("the new primary's host reports:\n%s", status)
 	}
 
+	// The name stays with a new container, and a policy that knows the database only by that name follows it.
+	good(t, two.Policy("group app name app\ngroup db name db\nallow app -> db tcp 5432\ndefault deny\n"))
 	good(t, typedOn(two, dir, "docker-compose up -d --force-recreate replica"))
 	writesArrive(t, two, newPrimary, one, two)
 	prints(t, "^0$", sql(one, oldPrimary), "select count(*) from orders where at > to_timestamp("+booted+")")
