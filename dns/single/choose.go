@@ -14,7 +14,10 @@ type Asker struct {
 }
 
 // Candidate is whatever has registered a name in one of the Asker's networks.
-type Candidate struct{ ID, Service string }
+type Candidate struct {
+	ID      string
+	Service string // as in a Claim; "" while it is not known
+}
 
 // Choice says which candidates answer for a name.
 type Choice struct {
@@ -58,7 +61,7 @@ func (v *View) Choose(name string, by Asker, all []Candidate) (c Choice) {
 	rivals := map[string]string{} // a service of each project
 	for _, s := range list {
 		if s.Service == best.Service && s.Move == best.Move && !s.Lost {
-			c.Holders = append(c.Holders, s.Hosted)
+			c.Holders = append(c.Holders, *s.Hosted)
 		}
 		rivals[s.Project] = cmp.Or(rivals[s.Project], s.Service)
 	}
@@ -83,7 +86,7 @@ func (c Choice) Admits(o Candidate) bool {
 		return slices.ContainsFunc(c.Holders, func(h Hosted) bool { return h.ID == o.ID || h.Service == o.Service && !c.moved })
 	}
 	project := ProjectOf(o.Service)
-	return !c.Own || project == c.project || project == ""
+	return !c.Own || project == c.project || project == "" && o.Service != ""
 }
 
 // Reason tells the user why the choice for a single name leaves out all others.
@@ -116,7 +119,7 @@ const (
 
 // A standing is a claim with one of its names. Unless that has been moved, the Move has only the claim's project.
 type standing struct {
-	Hosted
+	*Hosted
 	Move
 	right right
 }
@@ -135,7 +138,7 @@ func byRight(a, b standing) int {
 		}
 		return -1
 	}
-	return cmp.Or(cmp.Compare(b.At, a.At), cmp.Compare(b.right, a.right), byAge(a.Hosted, b.Hosted), strings.Compare(a.ID, b.ID))
+	return cmp.Or(cmp.Compare(b.At, a.At), cmp.Compare(b.right, a.right), byAge(*a.Hosted, *b.Hosted), strings.Compare(a.ID, b.ID))
 }
 
 // standings returns the names of a claim. A copy has none.
@@ -145,7 +148,7 @@ func (h Hosted) standings() map[string]standing {
 		return all
 	}
 	add := func(name string, r right) {
-		all[strings.ToLower(name)] = standing{h, Move{Project: ProjectOf(h.Service)}, r}
+		all[strings.ToLower(name)] = standing{&h, Move{Project: ProjectOf(h.Service)}, r}
 	}
 	alias := shares
 	if h.Single {
@@ -159,7 +162,7 @@ func (h Hosted) standings() map[string]standing {
 		add(shortName(h.Service), owns)
 	}
 	for name, m := range h.Moves {
-		all[name] = standing{h, m, owns}
+		all[name] = standing{&h, m, owns}
 	}
 	return all
 }

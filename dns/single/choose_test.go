@@ -21,12 +21,13 @@ func parseClaim(text string) Claim {
 
 // answers returns those of the services that answer for a name. Each is its own ID.
 func answers(v *View, name, project string, services ...string) string {
+	candidate := func(s string) Candidate { return Candidate{s, strings.TrimPrefix(s, "unknown")} }
 	var all []Candidate
 	for _, s := range services {
-		all = append(all, Candidate{s, s})
+		all = append(all, candidate(s))
 	}
 	choice := v.Indexed().Choose(name, Asker{project, []string{"back"}}, all)
-	return strings.Join(slices.DeleteFunc(services, func(s string) bool { return !choice.Admits(Candidate{s, s}) }), " ")
+	return strings.Join(slices.DeleteFunc(services, func(s string) bool { return !choice.Admits(candidate(s)) }), " ")
 }
 
 func TestChoose(t *testing.T) {
@@ -37,6 +38,7 @@ func TestChoose(t *testing.T) {
 	}{
 		{nil, "shop/db blog/db", map[string]string{"shop": "shop/db", "blog": "blog/db", "wiki": "shop/db blog/db", "": "shop/db blog/db"}},
 		{nil, "shop/db canary", map[string]string{"shop": "shop/db canary"}},
+		{nil, "shop/db unknown", map[string]string{"shop": "shop/db", "": "shop/db unknown"}},
 		{nil, "blog/db", map[string]string{"shop": "blog/db"}},
 		{nil, "blue/web green/web", map[string]string{"blue": "blue/web green/web", "": "blue/web green/web"}},
 		{[]string{"shop/db label"}, "shop/db blog/db db shop/replica", map[string]string{"shop": "shop/db", "blog": "blog/db db", "": "shop/db"}},

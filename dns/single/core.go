@@ -36,7 +36,7 @@ type Core struct {
 	peers map[peer.Name]uint64
 	shown *View
 	kept  string // the statement that an ephemeral host has saved for itself
-	full bool // a claim was refused for its size, and none has ended since
+	full  bool   // a claim was refused for its size, and none has ended since
 	fx    Effects
 }
 
@@ -116,7 +116,7 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 	if c.gossip(now, news) || due || c.shown == nil || c.shown.Complete != c.log.Complete() {
 		c.learn()
 		c.yield()
-		c.noteMoves(c.view().Indexed())
+		c.noteMoves()
 		c.state(now)
 		c.gossip(now, gossip.Input[peer.Name, *statement]{Own: c.log.Adopt(c.all, func(peer.Name) bool { return false })})
 		if v := c.view(); !reflect.DeepEqual(v, c.shown) {

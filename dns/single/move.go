@@ -68,8 +68,14 @@ func (v *View) contenders(name string, own standing) []standing {
 	return slices.DeleteFunc(slices.Clone(v.named[name]), func(s standing) bool { return s.Project != own.Project || !s.in(own.Networks) })
 }
 
-// noteMoves marks the names that local claims have lost. v must be Indexed.
-func (c *Core) noteMoves(v *View) {
+// noteMoves marks the names that local claims have lost.
+func (c *Core) noteMoves() {
+	moved := func(one Claim) bool { return one.Moves != nil }
+	lists := func(s *statement) bool { return slices.ContainsFunc(s.Claims, moved) }
+	if !slices.ContainsFunc(slices.Collect(maps.Values(c.all)), lists) && !slices.ContainsFunc(slices.Collect(maps.Values(c.own)), moved) {
+		return // most networks have none
+	}
+	v := c.view().Indexed()
 	for id, one := range c.own {
 		for name, s := range (Hosted{Claim: one}).standings() {
 			if all := v.contenders(name, s); len(all) > 0 && all[0].At > s.At {
@@ -91,7 +97,7 @@ func (c *Core) release(id string) {
 	v := c.view().Indexed()
 	for _, name := range taken {
 		m := one.Moves[name]
-		others := v.contenders(name, standing{Hosted: Hosted{Claim: one}, Move: m})
+		others := v.contenders(name, standing{Hosted: &Hosted{Claim: one}, Move: m})
 		if len(others) > 0 && others[0].Move != m {
 			c.own[id] = Claim{ID: id, Name: one.Name, Service: one.Service, Networks: one.Networks, Moves: one.Moves, Engine: one.Engine, Dir: one.Dir}
 		}

@@ -11,16 +11,16 @@ import (
 
 // View is what a host knows of all claims. The zero value has none.
 type View struct {
-	Own      map[string]Claim // by ID
-	Complete bool             // all reachable peers have listed what they know
-	Peers map[peer.Name]uint64 // as in Reachable
+	Own      map[string]Claim     // by ID
+	Complete bool                 // all reachable peers have listed what they know
+	Peers    map[peer.Name]uint64 // as in Reachable
 
-	others    map[string][]Hosted // by service, the oldest first
-	named map[string][]standing // by short name, the strongest first; see Indexed
-	self peer.Name
-	nickname string
-	ephemeral bool                // see Config
-	full bool // see Core
+	others    map[string][]Hosted   // by service, the oldest first
+	named     map[string][]standing // by short name, the strongest first; see Indexed
+	self      peer.Name
+	nickname  string
+	ephemeral bool // see Config
+	full      bool // see Core
 }
 
 // Hosted is a claim of another host.

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"slices"
@@ -23,6 +24,7 @@ import (
 	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
+	"weave.example/weave/runtime/networks"
 	"weave.example/weave/stack"
 	"weave.example/weave/stack/policy"
 )
@@ -36,6 +38,7 @@ func (n *node) openNames(ctx context.Context, p *part) (err error) {
 		Forwards:    n.networks.Forwards,
 		Networks:    n.clients.NetworksAt,
 		NetworkName: n.networks.NameOf,
+		HomeOf:      func(a netip.Addr) string { return cmp.Or(n.catalogue.List().Home(a), &networks.Network{}).Name },
 		Claims:      n.singles.Claims,
 		ServiceOf:   n.known.ServiceOf,
 		HealthOf:    n.health.ForNames,

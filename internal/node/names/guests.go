@@ -45,6 +45,10 @@ func (l *Loop) Choose(name string, by single.Asker, sees func(netip.Addr) bool) 
 	if set := l.setOf(name); set != nil {
 		entries = set.Entries
 	}
+	guests := slices.ContainsFunc(entries, l.isGuest)
+	if by.Project == "" && !guests && !l.claims().Claimed(l.Short(name)) {
+		return c
+	}
 	seen := slices.DeleteFunc(slices.Clone(entries), func(o dns.Owned) bool { return !l.isGuest(o) && !sees(o.Addr) })
 	all := make([]single.Candidate, len(seen))
 	for i, o := range seen {
@@ -52,7 +56,7 @@ func (l *Loop) Choose(name string, by single.Asker, sees func(netip.Addr) bool) 
 	}
 	c.Choice = l.claims().Choose(l.Short(name), by, all)
 	unsure := c.Single() && !l.Known()
-	separate := slices.ContainsFunc(seen, func(o dns.Owned) bool { return !l.isGuest(o) && !l.Shows(0, netip.Addr{}, o.Addr) })
+	separate := guests && slices.ContainsFunc(seen, func(o dns.Owned) bool { return !l.isGuest(o) && !l.Shows(0, netip.Addr{}, o.Addr) })
 	given := map[netip.Addr]bool{} // an address may have several holders
 	for i, o := range seen {
 		admitted := c.Admits(all[i]) && (!separate || !l.isGuest(o)) && !unsure
@@ -80,7 +84,10 @@ func (l *Loop) claims() *single.View {
 
 func (l *Loop) candidate(o dns.Owned) single.Candidate {
 	c := single.Candidate{ID: o.OwnerID}
-	if l.ServiceOf != nil && !isGuestOwner(o.OwnerID) {
+	switch {
+	case isGuestOwner(o.OwnerID):
+		c.Service = o.OwnerID
+	case l.ServiceOf != nil:
 		c.Service = l.ServiceOf(o.Origin, o.OwnerID)
 	}
 	return c
@@ -89,7 +96,7 @@ func (l *Loop) candidate(o dns.Owned) single.Candidate {
 // ServiceAt returns the service of the container that has names at an address, or "".
 func (l *Loop) ServiceAt(a netip.Addr) string {
 	for o := range l.index.At(a) {
-		if service := l.candidate(o).Service; service != "" {
+		if service := l.candidate(o).Service; service != "" && !isGuestOwner(o.OwnerID) {
 			return service
 		}
 	}
@@ -108,6 +115,11 @@ func (l *Loop) displacedIn(segment uint16) func(netip.Addr, *dns.Set, func(netip
 		}
 		if by.Networks == nil && l.NetworkName != nil {
 			by.Networks = []string{l.NetworkName(segment)}
+		}
+		for _, o := range set.Entries { // the host also sees the networks in which it is exposed
+			if l.HomeOf != nil && sees(o.Addr) && !isGuestOwner(o.OwnerID) {
+				by.Networks = append(by.Networks, l.HomeOf(o.Addr))
+			}
 		}
 		return l.Choose(set.Name(), by, sees).Hidden
 	}

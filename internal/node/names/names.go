@@ -74,6 +74,8 @@ type Host struct {
 	Networks func(client netip.Addr) map[string][]netip.Prefix
 	// NetworkName returns the name of a segment's network. It may be nil.
 	NetworkName func(segment uint16) string
+	// HomeOf returns the name of the separate network that has an address, or "". It may be nil.
+	HomeOf func(netip.Addr) string
 	// Claims returns the claims to single services. Nil means that there are none.
 	Claims func() *single.View
 	// ServiceOf returns the single.Claim.Service of a host's owner, or "". It may be nil.
