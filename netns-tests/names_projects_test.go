@@ -423,7 +423,7 @@ func (n *projectTable) holds(t *testing.T, when string, rows ...projectRow) {
 // vanish waits until the rows' names give no answer. Until then they may lead only to their own containers.
 func (n *projectTable) vanish(t *testing.T, when string, rows ...projectRow) {
 	t.Helper()
-	eventually(t, settle, func() (err error) {
+	eventually(t, 2*settle, func() (err error) { // the names of a host that is away stay for half a minute
 		for _, row := range rows {
 			for name := range strings.FieldsSeq(row.names) {
 				switch got := n.answer(row.from, name); got {
@@ -434,11 +434,8 @@ func (n *projectTable) vanish(t *testing.T, when string, rows ...projectRow) {
 					t.Fatalf("%s: %s in %s leads to %s", when, name, row.from, got)
 				}
 			}
-			if err != nil {
-				return err
-			}
 		}
-		return nil
+		return err
 	})
 }
 

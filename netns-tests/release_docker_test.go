@@ -130,7 +130,7 @@ func networksOfRelease(t *testing.T, release string) {
 		recordState(t, m.StateFile(), release, "engines.db")
 		return
 	}
-	// A service with a named volume that runs on both hosts stays on both.
+	// A service with a named volume that runs on both hosts stays on both, and is pointed out.
 	const files = "run -d --name shop-files-1 --net front --network-alias files -v files:/files " +
 		"-l com.docker.compose.project=shop -l com.docker.compose.service=files -l com.docker.compose.container-number=1 " + lab.ImageName
 	good(t, peer.Docker(words(files)...))
@@ -140,6 +140,7 @@ func networksOfRelease(t *testing.T, release string) {
 	for _, host := range ms {
 		prints(t, `^\S+\n\S+$`, host.Weave, "dns-lookup", "files.front")
 	}
+	prints(t, "shop/files has a named volume", m.Weave, "status")
 	good(t, m.Docker(words("network create -d weavemesh --subnet 10.6.0.0/24 -o com.example.owner=x owned")...))
 	succeeds(t, peer.Docker, "run", "--rm", "--net", "owned", lab.ImageName, "true")
 	populate(60)
