@@ -420,23 +420,25 @@ func (n *projectTable) holds(t *testing.T, when string, rows ...projectRow) {
 	}
 }
 
-// vanish waits until the rows' names give no answer. Until then they may lead only to their own containers.
+// vanish waits until the rows' names give no answer. Until then, the first name of each row may lead only to the row's containers.
 func (n *projectTable) vanish(t *testing.T, when string, rows ...projectRow) {
 	t.Helper()
 	eventually(t, 2*settle, func() (err error) { // the names of a host that is away stay for half a minute
 		for _, row := range rows {
-			for name := range strings.FieldsSeq(row.names) {
-				switch got := n.answer(row.from, name); got {
-				case "":
-				case row.want:
-					err = fmt.Errorf("%s: %s in %s still leads to %s", when, name, row.from, got)
-				default:
-					t.Fatalf("%s: %s in %s leads to %s", when, name, row.from, got)
-				}
+			name, _, _ := strings.Cut(row.names, " ")
+			switch got := n.answer(row.from, name); got {
+			case "":
+			case row.want:
+				err = fmt.Errorf("%s: %s in %s still leads to %s", when, name, row.from, got)
+			default:
+				t.Fatalf("%s: %s in %s leads to %s", when, name, row.from, got)
 			}
 		}
 		return err
 	})
+	for _, row := range rows {
+		n.holds(t, when, projectRow{row.from, row.names, ""})
+	}
 }
 
 // keepsProjectsApart checks the names of two projects with equal services, while p's run, are stopped, and are away with their host.
