@@ -26,6 +26,13 @@ func (c Container) Single() (single, given bool) {
 	return given && (on || !ok), given
 }
 
+// SingleByVolume reports whether a named volume would make the container's service single. That holds only for a container that Compose
+// made, and that lacks LabelSingle.
+func (c Container) SingleByVolume() bool {
+	_, given := c.Single()
+	return !given && c.Composed() && c.Labels[labelNumber]+c.Labels[labelOneOff] != ""
+}
+
 // Composed reports whether the container belongs to a service of Compose.
 func (c Container) Composed() bool {
 	return c.Labels[labelProject] != "" && c.Labels[labelService] != ""

@@ -105,8 +105,7 @@ func (cs *Claims) claimPod(ctx context.Context, member runtime.Container) error 
 func (cs *Claims) claimStarting(ctx context.Context, c runtime.Container, segment uint16) error {
 	v := cs.Loop.Claims()
 	w := single.Want{Claim: cs.claimOf(c, cs.Networks.NameOf(segment))}
-	_, labelled := c.Single()
-	w.Yields = c.Composed() && !labelled // its volumes may not be known yet
+	w.Yields = c.SingleByVolume() // its volumes may not be known yet
 	w.Claim = v.Inherit(w.Claim)
 	switch {
 	case c.PID != 0:
@@ -142,10 +141,10 @@ func (cs *Claims) networksOf(owner string, segments ...uint16) (in []string) {
 // claimOf returns a container's claim in some networks.
 func (cs *Claims) claimOf(c runtime.Container, in ...string) single.Claim {
 	had := cs.Loop.Claims().Own[c.ID] // not every caller knows the labels
-	on, given := c.Single()
+	on, _ := c.Single()
 	one := single.Claim{
 		ID: c.ID, Name: c.Name, Service: cmp.Or(had.Service, c.Service()), Networks: in, Engine: c.Engine, Dir: c.Dir,
-		Single: on || had.Single, Volume: c.NamedVolume && c.Composed() && !given,
+		Single: on || had.Single, Volume: c.NamedVolume && c.SingleByVolume(),
 	}
 	if _, pod := api.PodOf(c.Labels, nil); pod { // a cluster has its own names
 		one.Service = ""

@@ -56,6 +56,22 @@ func TestCopy(t *testing.T) {
 	}
 }
 
+// A container that has only inherited a service's labels from its image keeps its volume to itself.
+func TestVolumeOfCompose(t *testing.T) {
+	cs := beside(t)
+	for pid, number := range []string{"", "1"} {
+		c := nodetest.Container(pid+1, "files"+number)
+		c.NamedVolume = true
+		c.Labels = map[string]string{
+			"com.docker.compose.project": "shop", "com.docker.compose.service": "files", "com.docker.compose.container-number": number,
+		}
+		_, err := cs.Claim(t.Context(), c, 0, false)
+		if _, claimed := cs.Loop.Claims().Own[c.ID]; err != nil || claimed != (number != "") {
+			t.Errorf("number %q: claimed %v, error %v", number, claimed, err)
+		}
+	}
+}
+
 // A failed restart does not give the service away.
 func TestReleaseOnlyNewClaims(t *testing.T) {
 	cs := beside(t)
