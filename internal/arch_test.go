@@ -328,7 +328,7 @@ var rules = map[string]rule{
 	},
 	"internal/node/singles": {
 		may: []string{
-			"dns/single", "internal/api", "internal/node/coreloop", "internal/node/engines", "internal/node/mesh", "internal/node/names",
+			"dns", "dns/single", "internal/api", "internal/node/coreloop", "internal/node/engines", "internal/node/mesh", "internal/node/names",
 			"internal/node/ports", "internal/node/queue", "internal/node/records", "internal/store", "peer", "runtime",
 			"internal/node/residents", "internal/util/fileutil",
 		},

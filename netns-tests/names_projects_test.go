@@ -464,6 +464,7 @@ func (s *projectSite) keepsProjectsApart(t *testing.T) {
 	prints(t, "spare.* runs without its name", s.near.weave, "status")
 	bad(t, s.near.weave("dns-add", "spare", "-h", "store"), "--move")
 	bad(t, s.near.weave("dns-add", "p-app-1", "-h", "jobs"), "--move")
+	bad(t, s.near.weave("dns-add", "p-tool-1", "-h", "app", "--move"), "no single name")
 	table.named = s.namingLabelled(t)
 	table.holds(t, "beside an alias", ofFarHost[0], projectRow{"p-app-1", "p-store-1", "p-store-1"}, projectRow{"p-app-1", "spare", "spare"})
 
@@ -483,6 +484,18 @@ func (s *projectSite) keepsProjectsApart(t *testing.T) {
 
 	good(t, s.near.weave("dns-add", "spare", "-h", "store", "--move"))
 	table.holds(t, "moved", append(ofNearHost, projectRow{"p-app-1", ofFarHost[0].names, "spare"})...)
+
+	// q's db is removed, as before an upgrade. p's is the only one then, and has been moved to a container that runs.
+	good(t, s.near.weave("dns-add", "p-tool-1", "-h", "db", "--move"))
+	good(t, s.near.client("kill", "q-db-1"))
+	good(t, s.near.client("rm", "-f", "q-db-1"))
+	eventually(t, settle, func() error {
+		if table.answer("shop-web-1", "db.weave") == "" {
+			return errors.New("the name of q's db is not free")
+		}
+		return nil
+	})
+	table.holds(t, "removed", projectRow{"q-app-1", "db db.weave.local", ""}, projectRow{"q-tool-1", "db", ""})
 }
 
 // startEqualProjects starts p and q. The store of q is also in front, which comes before p_default in Docker's order. shop's web joins the

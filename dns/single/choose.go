@@ -33,6 +33,7 @@ type Choice struct {
 // Choose applies the rules of names to a short name in lower case:
 //
 //   - The asker's project comes first. If it has a service of that name, or a single service with that alias, no other project answers.
+//     That lasts while a single service is down, and after its removal while the project runs.
 //   - A single name has one holder in each project: the service that it was last moved to, or else the one that is called so, or else the
 //     oldest with the label weave.single that has it as an alias. Nothing else answers, even while the holder is down.
 //   - Any other asker gets no answer if it would have to choose between projects.
@@ -112,7 +113,7 @@ func isCalled(service, name string) bool { return strings.EqualFold(shortName(se
 type right int
 
 const (
-	shares right = iota // an alias of a service without the label, which others may have on purpose
+	shares right = iota // others may have it too: an alias of a service without the label, or the name of one that is not single now
 	holds               // an alias of a service with the label
 	owns                // the name of the service or the container, or one that was moved
 )
@@ -154,6 +155,7 @@ func (h Hosted) standings() map[string]standing {
 	if h.Single {
 		alias = holds
 	}
+	add(shortName(h.Service), shares)
 	if h.Single || h.Volume {
 		for _, name := range h.Aliases {
 			add(name, alias)
@@ -178,7 +180,7 @@ func (v View) Indexed() *View {
 	for _, c := range v.Own {
 		add(Hosted{c, v.self, v.nickname, true})
 	}
-	for _, list := range v.others {
+	for _, list := range slices.AppendSeq([][]Hosted{v.former}, maps.Values(v.others)) {
 		for _, h := range list {
 			add(h)
 		}

@@ -85,6 +85,40 @@ func TestVolumeMakesSingle(t *testing.T) {
 	w.starts(2, w.hosts[2].shown.Inherit(heir), false)
 }
 
+// While a project runs, no other answers for its removed service. That service can start on any host.
+func TestRemovedService(t *testing.T) {
+	w := newWorld(t)
+	gets := func(project, want string) {
+		t.Helper()
+		w.settle()
+		if got := answers(w.hosts[2].shown, "db", project, "shop/db"); got != want {
+			t.Fatalf("project %q gets %q, want %q", project, got, want)
+		}
+	}
+	w.starts(0, parseClaim("shop/db volume"), true)
+	for host := range 2 {
+		w.starts(host, parseClaim("blog/db label"), true)
+		w.step(host, Release{"blog/db"})
+		w.step(host, Running{map[string]bool{"blog": true}})
+		w.boot(host)
+		gets("blog", "")
+		gets("", "shop/db")
+	}
+	w.step(0, Running{})
+	w.step(1, Running{})
+	gets("blog", "shop/db")
+}
+
+// A name that nobody else had is free again after a mistaken move.
+func TestWaive(t *testing.T) {
+	w := newWorld(t)
+	w.step(0, Take{parseClaim("shop/replica volume"), "bd"})
+	w.step(0, Waive{"shop/replica", "bd"})
+	if got := answers(w.hosts[0].shown, "bd", "shop", "other"); got != "other" {
+		t.Errorf("bd leads to %q", got)
+	}
+}
+
 func TestMove(t *testing.T) {
 	w := newWorld(t)
 	all := func(want string, hosts ...int) {
@@ -107,11 +141,13 @@ func TestMove(t *testing.T) {
 	all("standby", 1, 2)
 
 	w.step(1, Release{standby.ID}) // while the earlier holder knows nothing
+	w.step(1, Running{})
+	w.boot(1)
+	all("", 1, 2)
 	standby.ID = "heir"
 	w.starts(1, w.hosts[1].shown.Inherit(standby), true)
-	w.step(1, Release{"standby"})
-	if own := w.hosts[1].shown.Own; len(own) != 1 {
-		t.Fatalf("the heir has not replaced the removed container: %+v", own)
+	if former := w.hosts[1].shown.Former(); former != nil {
+		t.Fatalf("the heir has not replaced the removed container: %+v", former)
 	}
 	w.boot(0)
 	w.starts(0, primary, true)
@@ -121,6 +157,10 @@ func TestMove(t *testing.T) {
 	w.step(0, Take{primary, "db"})
 	all("shop/db", 0, 1, 2)
 	w.step(1, Take{standby, "db"}) // with a clock that is behind
+	all("heir", 0, 1, 2)
+	w.step(1, Waive{standby.ID, "db"})
+	all("", 0, 1, 2)
+	w.step(1, Take{standby, "db"})
 	all("heir", 0, 1, 2)
 
 	w.split(0, 1, 0)
@@ -132,6 +172,4 @@ func TestMove(t *testing.T) {
 	all("", 0, 2)
 	w.step(0, Take{primary, "db"})
 	all("shop/db", 0, 2)
-	w.step(0, Waive{primary.ID, "db"})
-	all("", 0, 2)
 }

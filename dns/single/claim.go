@@ -63,6 +63,7 @@ type statement struct {
 	Nickname string
 	Version  int64
 	Claims   []Claim // sorted by ID
+	Former   []Claim `json:",omitempty"` // sorted by service, without IDs
 
 	raw string // as its host has encoded it, with the fields of later releases
 }

@@ -28,22 +28,23 @@ type Config struct {
 
 // Core is one peer's replica of all claims.
 type Core struct {
-	cfg   Config
-	log   *gossip.Log[peer.Name, *statement]
-	own   map[string]Claim         // by ID
-	all   map[peer.Name]*statement // the latest of each host, including this one
-	gone  []peer.Name
-	peers map[peer.Name]uint64
-	shown *View
-	kept  string // the statement that an ephemeral host has saved for itself
-	full  bool   // a claim was refused for its size, and none has ended since
-	fx    Effects
+	cfg    Config
+	log    *gossip.Log[peer.Name, *statement]
+	own    map[string]Claim         // by ID
+	former map[string]Claim         // by service
+	all    map[peer.Name]*statement // the latest of each host, including this one
+	gone   []peer.Name
+	peers  map[peer.Name]uint64
+	shown  *View
+	kept   string // the statement that an ephemeral host has saved for itself
+	full   bool   // a claim was refused for its size, and none has ended since
+	fx     Effects
 }
 
 // New returns a Core without claims.
 func New(cfg Config) *Core {
 	return &Core{
-		cfg: cfg, own: map[string]Claim{}, all: map[peer.Name]*statement{},
+		cfg: cfg, own: map[string]Claim{}, former: map[string]Claim{}, all: map[peer.Name]*statement{},
 		log: gossip.New[peer.Name](gossip.Config[*statement]{
 			Name: cfg.Name, Incarnation: cfg.Incarnation, Rand: rand.New(cfg.Rand), HashFactor: 1 << 8, MaxEntries: maxHosts, MaxBytes: 64 << 20,
 			Size: func(s *statement) int { return 64 + len(s.raw) }, Equal: func(a, b *statement) bool { return a.raw == b.raw }, Hurry: true,
@@ -60,6 +61,9 @@ func (c *Core) Restore(data []byte) error {
 	if c.all[s.Host] = s; s.Host == c.cfg.Name {
 		for _, one := range s.Claims {
 			c.own[one.ID] = one
+		}
+		for _, one := range s.Former {
+			c.former[one.Service] = one
 		}
 		if c.cfg.Ephemeral {
 			c.kept = s.raw
@@ -89,6 +93,9 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		c.fx.Reply = &Reply{}
 		c.release(in.ID)
 		c.full = false
+	case Running:
+		c.fx.Reply = &Reply{}
+		c.forget(in)
 	case Take:
 		c.fx.Reply = &Reply{c.take(now, in)}
 	case Waive:
@@ -177,7 +184,7 @@ func (c *Core) want(now time.Time, in Want) error {
 	}
 	room := maxStatement * 3 / 4 // the rest is for flags that are set later
 	switch {
-	case one.Single || one.Copy || one.Moves != nil:
+	case one.Single || one.Copy || len(one.Moves) > 0:
 	case one.Volume:
 		room /= 2
 	default:
@@ -191,6 +198,9 @@ func (c *Core) want(now time.Time, in Want) error {
 		return errFull
 	}
 	c.own = next
+	if !one.Copy {
+		delete(c.former, one.Service)
+	}
 	return nil
 }
 
@@ -240,7 +250,8 @@ func (c *Core) state(now time.Time) {
 		defer c.keep(*s)
 		s.Claims = nil
 	}
-	if was.Nickname == s.Nickname && slices.Equal(encode(was.Claims), encode(s.Claims)) {
+	s.Former = slices.SortedFunc(maps.Values(c.former), func(a, b Claim) int { return strings.Compare(a.Service, b.Service) })
+	if was.Nickname == s.Nickname && slices.Equal(encode(was.Claims), encode(s.Claims)) && slices.Equal(encode(was.Former), encode(s.Former)) {
 		return
 	}
 	s.Version = min(max(was.Version+1, now.UnixMilli()), maxVersion)
@@ -274,7 +285,14 @@ func (c *Core) view() *View {
 		for _, one := range s.Claims {
 			v.others[one.Service] = append(v.others[one.Service], Hosted{one, n, cmp.Or(s.Nickname, n.String()), reachable})
 		}
+		for _, one := range s.Former {
+			v.former = append(v.former, Hosted{one, n, cmp.Or(s.Nickname, n.String()), reachable})
+		}
 	}
+	for _, one := range c.former {
+		v.former = append(v.former, Hosted{one, v.self, v.nickname, true})
+	}
+	slices.SortFunc(v.former, func(a, b Hosted) int { return cmp.Or(a.Host.Compare(b.Host), strings.Compare(a.Service, b.Service)) })
 	for _, list := range v.others {
 		slices.SortStableFunc(list, byAge)
 	}

@@ -23,7 +23,7 @@ type Take struct {
 	Name  string
 }
 
-// Waive ends the move of a name to a local container. Nobody has the name then.
+// Waive ends the move of a name to a local container. An earlier holder does not get it back by that.
 type Waive struct{ ID, Name string }
 
 func (Take) input()  {}
@@ -57,10 +57,17 @@ func (c *Core) take(now time.Time, in Take) error {
 }
 
 func (c *Core) waive(in Waive) {
-	if m, moved := c.own[in.ID].Moves[in.Name]; moved {
-		m.Lost = true
-		c.own[in.ID] = c.own[in.ID].withMove(in.Name, m)
+	one := c.own[in.ID]
+	m, moved := one.Moves[in.Name]
+	if !moved {
+		return
 	}
+	m.Lost = true
+	one = one.withMove(in.Name, m)
+	if len(c.view().Indexed().named[in.Name]) == 1 { // there is no earlier holder to keep from it
+		delete(one.Moves, in.Name)
+	}
+	c.own[in.ID] = one
 }
 
 // contenders returns the standings that compete with that of a local claim, the strongest first. They include its own.
@@ -71,7 +78,9 @@ func (v *View) contenders(name string, own standing) []standing {
 // noteMoves marks the names that local claims have lost.
 func (c *Core) noteMoves() {
 	moved := func(one Claim) bool { return one.Moves != nil }
-	lists := func(s *statement) bool { return slices.ContainsFunc(s.Claims, moved) }
+	lists := func(s *statement) bool {
+		return slices.ContainsFunc(s.Claims, moved) || slices.ContainsFunc(s.Former, moved)
+	}
 	if !slices.ContainsFunc(slices.Collect(maps.Values(c.all)), lists) && !slices.ContainsFunc(slices.Collect(maps.Values(c.own)), moved) {
 		return // most networks have none
 	}
@@ -81,25 +90,6 @@ func (c *Core) noteMoves() {
 			if all := v.contenders(name, s); len(all) > 0 && all[0].At > s.At {
 				c.own[id] = c.own[id].withMove(name, Move{Project: s.Project, At: all[0].At, Lost: true})
 			}
-		}
-	}
-}
-
-// release ends a claim. Only its moves stay, while an earlier holder exists and no other local container has them. That holder may be down
-// and know nothing of them, and the service's next container takes them over.
-func (c *Core) release(id string) {
-	one := c.own[id]
-	delete(c.own, id)
-	taken := one.Taken()
-	if len(taken) == 0 {
-		return
-	}
-	v := c.view().Indexed()
-	for _, name := range taken {
-		m := one.Moves[name]
-		others := v.contenders(name, standing{Hosted: &Hosted{Claim: one}, Move: m})
-		if len(others) > 0 && others[0].Move != m {
-			c.own[id] = Claim{ID: id, Name: one.Name, Service: one.Service, Networks: one.Networks, Moves: one.Moves, Engine: one.Engine, Dir: one.Dir}
 		}
 	}
 }

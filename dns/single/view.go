@@ -3,6 +3,8 @@ package single
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"weave.example/weave/internal/util/spelling"
@@ -16,6 +18,7 @@ type View struct {
 	Peers    map[peer.Name]uint64 // as in Reachable
 
 	others    map[string][]Hosted   // by service, the oldest first
+	former    []Hosted              // of all hosts
 	named     map[string][]standing // by short name, the strongest first; see Indexed
 	self      peer.Name
 	nickname  string
@@ -49,7 +52,7 @@ func (v *View) Rival(c Claim) *Hosted {
 // Inherit returns a claim with what this host has of its service: the moves of names, and the right to run beside other hosts. A service with
 // a Volume has that right if its claim does not yield.
 func (v *View) Inherit(c Claim) Claim {
-	for _, o := range v.Own {
+	for _, o := range slices.AppendSeq(v.Former(), maps.Values(v.Own)) {
 		if o.Service == c.Service && !o.Copy {
 			c.Yields = c.Yields && (o.Yields || !o.Volume)
 			c = c.with(Claim{Moves: o.Moves})

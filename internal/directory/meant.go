@@ -49,11 +49,11 @@ func (choose Chooser) Meant(from Entry, ref Ref, found []Entry) (meant, others [
 		why = fmt.Sprintf("%s, and %s is in neither project; write %s, or in a program a container's name such as %s",
 			choice.Reason(ref.Name), from.Name, strings.Join(choice.Between, " or "), others[0].Name)
 	case choice.Holders != nil:
-		why = fmt.Sprintf("%s, which is stopped or away; write %s if you mean that container", choice.Reason(ref.Name), others[0])
+		why = fmt.Sprintf("%s, which is stopped or away; start it, or write %s if you mean that other container", choice.Reason(ref.Name), others[0])
 	case choice.Single():
 		why = fmt.Sprintf("%s; write %s if you mean that container", choice.Reason(ref.Name), others[0])
 	default:
-		why = fmt.Sprintf("%s/%s is stopped or does not exist; write %s if you mean the other project's", by.Project, ref.Name, others[0].Service)
+		why = fmt.Sprintf("%s/%s is stopped or does not exist; start it, or write %s if you mean the other project's", by.Project, ref.Name, others[0].Service)
 	}
 	return meant, others, why
 }

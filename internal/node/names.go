@@ -85,7 +85,7 @@ func (n *node) openSingles(_ context.Context, p *part) error {
 func (n *node) openNaming(_ context.Context, p *part) error {
 	n.claims = singles.NewClaims(singles.Config{
 		Loop: n.singles, Names: n.names, Records: n.records, Residents: n.residents, Ports: n.ports, Networks: n.networks,
-		Engines: n.engines, Log: n.log,
+		Engines: n.engines, Projects: n.known.Projects, Log: n.log,
 	})
 	n.naming = &naming.Registrar{
 		Cfg: n.cfg, Records: n.records, Residents: n.residents, Ports: n.ports, Bridge: n.bridge, Names: n.names, Health: n.health,

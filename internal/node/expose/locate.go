@@ -11,6 +11,7 @@ import (
 
 	"weave.example/weave/dns"
 	"weave.example/weave/dns/single"
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/directory"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/hostnet"
@@ -151,7 +152,7 @@ func (l *Locator) Locate(word, network string, holders func(directory.Ref) []dns
 func (l *Locator) missing(ref directory.Ref, net networks.Network) error {
 	switch choice := l.choice(ref, net); {
 	case choice.Between != nil:
-		return directory.NotFound(choice.Reason(ref.Name) + "; write " + strings.Join(choice.Between, " or "))
+		return api.Invalid(choice.Reason(ref.Name) + "; write " + strings.Join(choice.Between, " or "))
 	case choice.Vacant && choice.Holders != nil:
 		return directory.NotFound(choice.Reason(ref.Name) + ", which is stopped or away")
 	}

@@ -17,6 +17,18 @@ func (t *Table) ServiceOf(host peer.Name, id string) string {
 	return runtime.Container{Name: e.Names[0], Labels: e.Labels}.Service()
 }
 
+// Projects returns the projects of Compose that have an endpoint.
+func (t *Table) Projects() map[string]bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	all := map[string]bool{}
+	for _, e := range t.known {
+		all[runtime.Container{Labels: e.Labels}.Project()] = true
+	}
+	delete(all, "")
+	return all
+}
+
 // Labels implements api.ListLabels.
 func (t *Table) Labels() (all []api.ContainerLabels) {
 	for k, e := range t.All() {

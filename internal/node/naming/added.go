@@ -34,7 +34,8 @@ func (g *Registrar) Add(ctx context.Context, p targets.Location, req api.NameReq
 		return nil, err
 	}
 	names := []string{g.Cfg.Names.Domain.Qualify(req.Name)}
-	if err := g.give(ctx, p, names[0], req.Move); err != nil {
+	warnings, err := g.give(ctx, p, names[0], req.Move)
+	if err != nil {
 		return nil, err
 	}
 	had := g.Names.Records(p.NameOwner)
@@ -57,20 +58,20 @@ func (g *Registrar) Add(ctx context.Context, p targets.Location, req api.NameReq
 	if err := g.Names.Add(ctx, records); err != nil {
 		return nil, err
 	}
-	return g.inAll(p, req), g.keepAdded(ctx, p, names, like, req.Addrs)
+	return append(warnings, g.inAll(p, req)...), g.keepAdded(ctx, p, names, like, req.Addrs)
 }
 
 // give refuses to give a container a single name of another, or moves that name.
-func (g *Registrar) give(ctx context.Context, p targets.Location, name string, move bool) error {
+func (g *Registrar) give(ctx context.Context, p targets.Location, name string, move bool) (warnings []string, _ error) {
 	c := cmp.Or(p.Container, new(g.Records.Container(p.NameOwner)))
 	_, invalid := dns.ParseDomain(name)
 	switch {
 	case c.Name != "" && invalid == nil && g.Cfg.Names.Domain.Holds(dns.Canonical(name)):
 		return g.Singles.Give(ctx, *c, p.Owner, g.Names.Short(name), move)
 	case move:
-		return api.Invalid("--move takes a container, and with -h a name such as db." + string(g.Cfg.Names.Domain))
+		return nil, api.Invalid("--move takes a container, and with -h a name such as db." + string(g.Cfg.Names.Domain))
 	}
-	return nil
+	return nil, nil
 }
 
 // defaultNames returns the names that Add takes if it is given none: a container's own name, or else the target's host name.

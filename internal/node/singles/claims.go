@@ -37,6 +37,7 @@ type Config struct {
 	Ports     *ports.Ports
 	Networks  *ports.Networks
 	Engines   engines.Set
+	Projects  func() map[string]bool // those of Compose that have containers on any host
 	Log       *slog.Logger
 }
 
@@ -166,7 +167,7 @@ func (cs *Claims) claimOf(c runtime.Container, in ...string) single.Claim {
 func (cs *Claims) claim(ctx context.Context, w single.Want) error {
 	v := cs.Loop.Claims()
 	had, known := v.Own[w.ID]
-	strict := w.Single || w.Moves != nil || v.Rival(w.Claim) != nil
+	strict := w.Single || len(w.Moves) > 0 || v.Rival(w.Claim) != nil
 	if cs.Loop == nil || w.Service == "" || len(w.Networks) == 0 || !known && !strict && !w.Volume {
 		return nil
 	}

@@ -20,7 +20,7 @@ const claimRetry = 5 * time.Second
 
 // Check schedules a round of Reap.
 func (cs *Claims) Check() {
-	if len(cs.Loop.Claims().Own) > 0 {
+	if v := cs.Loop.Claims(); len(v.Own) > 0 || v.Former() != nil {
 		queue.Wake(cs.due)
 	}
 }
@@ -81,6 +81,9 @@ func (cs *Claims) Reap(ctx context.Context) error {
 			if cs.claimEnds(ctx, one, time.Since(stopped[id])) {
 				_, _ = cs.Loop.Call(ctx, single.Release{ID: id})
 			}
+		}
+		if cs.Loop.Claims().Former() != nil && cs.Names.Known() {
+			_, _ = cs.Loop.Call(ctx, single.Running{Projects: cs.Projects()})
 		}
 	}
 }
