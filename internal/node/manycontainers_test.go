@@ -47,7 +47,7 @@ func newManyNode(tb testing.TB) *node {
 	n.secrets = &mesh.Secrets{}
 	n.sessions = &paths.SessionLoop{DP: n.dp}
 	for _, open := range []func(context.Context, *part) error{
-		n.openResidents, n.openAddresses, n.openCatalogue, n.openHealth, n.openClients, n.openNames, n.openSingles, n.openNaming, n.openSubnets,
+		n.openResidents, n.openAddresses, n.openCatalogue, n.openHealth, n.openClients, n.openSingles, n.openNames, n.openNaming, n.openSubnets,
 		n.openPolicy, n.openAttach, n.openWithdrawals, n.openDocker, n.openEndpoints, n.openContainers,
 	} {
 		if err := open(tb.Context(), &part{}); err != nil {

@@ -160,7 +160,8 @@ func newWatcher(t *testing.T, find func(string) (runtime.Target, error)) *Watche
 	b := nodetest.NewBase(t)
 	b.Kernel.Find = find
 	return NewWatcher(Parts{
-		Records: b.Records, Ports: b.Ports, Singles: singles.NewClaims(singles.Config{}), Naming: &naming.Registrar{Records: b.Records},
+		Records: b.Records, Ports: b.Ports, Singles: singles.NewClaims(singles.Config{}),
+		Naming:  &naming.Registrar{Records: b.Records, Singles: singles.NewClaims(singles.Config{})},
 		Targets: &targets.Finder{Ports: b.Ports}, Log: nodetest.Quiet,
 	}, nil, nil)
 }
