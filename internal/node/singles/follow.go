@@ -15,8 +15,12 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// claimRetry is the pause after Follow has failed to make a claim.
-const claimRetry = 5 * time.Second
+const (
+	// claimRetry is the pause after Follow has failed to make a claim.
+	claimRetry = 5 * time.Second
+	// projectsKnown is the time after the start by which engines have started their containers, and other hosts have listed theirs.
+	projectsKnown = time.Minute
+)
 
 // Check schedules a round of Reap.
 func (cs *Claims) Check() {
@@ -57,9 +61,10 @@ func (cs *Claims) Follow(ctx context.Context) error {
 	}
 }
 
-// Reap notes which containers run, and ends the claims of those that are removed, until ctx ends.
+// Reap notes which containers run, and ends the claims of those that are removed and of projects that have ended, until ctx ends.
 func (cs *Claims) Reap(ctx context.Context) error {
 	var stopped map[string]time.Time // since when, by ID
+	began := time.Now()
 	for {
 		select {
 		case <-ctx.Done():
@@ -82,7 +87,7 @@ func (cs *Claims) Reap(ctx context.Context) error {
 				_, _ = cs.Loop.Call(ctx, single.Release{ID: id})
 			}
 		}
-		if cs.Loop.Claims().Former() != nil && cs.Names.Known() {
+		if cs.Loop.Claims().Former() != nil && time.Since(began) >= projectsKnown {
 			_, _ = cs.Loop.Call(ctx, single.Running{Projects: cs.Projects()})
 		}
 	}
