@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Asker is whoever looks up a name.
+// Asker describes the container, host or client that looks up a name.
 type Asker struct {
 	Project  string // of Compose, or ""
 	Networks []string

@@ -169,8 +169,8 @@ func (l *Locator) choice(ref directory.Ref, net networks.Network) names.Choice {
 	return l.Names.Choose(ref.Name, by, func(a netip.Addr) bool { return l.homeOf(a).Segment == net.Segment })
 }
 
-// answers drops the records that a container of no project would not get in their network. vacant has the networks that keep the name for a
-// holder that is down, by their names.
+// answers removes the records that Choose hides from the host. vacant lists, by name, the networks that reserve the Ref's name for a holder
+// that is down.
 func (l *Locator) answers(ref directory.Ref, records []dns.Record) (_ []dns.Record, vacant map[string]networks.Network) {
 	vacant = map[string]networks.Network{}
 	if ref.Host != "" || ref.Addr.IsValid() {

@@ -69,7 +69,7 @@ func (rs *Resolver) searchOrder(list []ports.Port) []runtime.Endpoint {
 
 // scopes returns the networks of the ports that have a name, in the order of the search. If there are any, local adds those of the engine.
 //
-// The networks in which the container's Compose project has the name come first. Among equals, the project's bridges come before the engine's
+// A network comes first if the container's Compose project has the name there. Among equals, the project's bridges come before the engine's
 // order, so that no container on another host displaces the project's own. Without an order, all of the project's networks come first, and
 // the default network comes last. External addresses count as part of every network, so they come after all others. A single service that is
 // down keeps its network's place, without addresses.

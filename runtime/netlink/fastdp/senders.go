@@ -65,7 +65,7 @@ func (d *Devices) lockSenders() (err error) {
 	return err
 }
 
-// unlockSenders deletes the table, whoever has a copy of its owner.
+// unlockSenders deletes the table, even if the keeper still holds the owner's file.
 func (d *Devices) unlockSenders() error {
 	failure.Note(d.log, nil, sendersUnlocked)
 	if !d.senders.settled.Swap(false) || d.senders.owner == nil {
