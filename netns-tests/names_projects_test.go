@@ -508,6 +508,7 @@ func (s *projectSite) startEqualProjects(t *testing.T) *projectTable {
 	}
 	s.up(t, s.near, "q", strings.Replace(equalFile, "networks: [default]", "networks: [default, front]", 1), "")
 	s.up(t, s.near, "p", equalFile, "app tool")
+	s.awaitsOwnService(t)
 	if s.far.engine == "podman" {
 		good(t, s.far.client("network", "create", "--ignore", "-d", s.driver, "front"))
 	} else {
@@ -524,6 +525,20 @@ func (s *projectSite) startEqualProjects(t *testing.T) *projectTable {
 	}
 	table.named = s.namingLabelled(t)
 	return table
+}
+
+// awaitsOwnService checks the time in which Compose has created p's queue, but has started only its client. q's queue runs in the same network.
+func (s *projectSite) awaitsOwnService(t *testing.T) {
+	const names = "queue queue.weave.local"
+	table := &projectTable{askers: map[string]*asker{"p-app-1": enter(t, s.near, "p-app-1")[0]}, named: s.naming(t)}
+	table.holds(t, "without its own", projectRow{"p-app-1", names, "q-queue-1"})
+	good(t, s.compose(t, s.near, "p", equalFile, "create queue"))
+	table.holds(t, "created", projectRow{"p-app-1", names, ""}, projectRow{"p-app-1", "queue.front q-queue-1", "q-queue-1"})
+	s.traces(t, "p/app queue", "p/queue is stopped")
+	good(t, s.near.weave("restart"))
+	table.holds(t, "created before the daemon's start", projectRow{"p-app-1", "q-queue-1", "q-queue-1"}, projectRow{"p-app-1", names, ""})
+	good(t, s.near.client("rm", "p-queue-1"))
+	table.holds(t, "removed before its start", projectRow{"p-app-1", names, "q-queue-1"})
 }
 
 // namingLabelled is like naming, and also knows the caches' addresses in weave, which their engines do not.

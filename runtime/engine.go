@@ -153,7 +153,7 @@ const (
 	HealthChanged
 	// Signalled means that the engine has sent the container a signal that it can catch.
 	Signalled
-	// Created means that the container exists, and may start. Only Docker reports it.
+	// Created means that the container exists, and may start.
 	Created
 )
 
@@ -163,6 +163,7 @@ type Event struct {
 	ID      string
 	OldName string    // of Renamed, if the engine reports it
 	Network string    // of Disconnected: the name
+	Service string    // of Created: see Container.ReplicaOf
 	Signal  int       // of Signalled
 	At      time.Time // of Signalled
 }

@@ -84,7 +84,7 @@ func ParseHook(state, config []byte, name string, labels map[string]string) (Hoo
 		}
 		c.Aliases = strings.Fields(c.Hostname)
 	}
-	if c.isReplica() { // Compose gives it this alias in its networks, of which a hook learns nothing
+	if c.ReplicaOf() != "" { // Compose gives it this alias in its networks, of which a hook learns nothing
 		c.Aliases = append(c.Aliases, c.Labels[labelService])
 	}
 	h.Container = c

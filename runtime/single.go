@@ -41,10 +41,14 @@ func (c Container) Composed() bool {
 // Project returns the container's project of Compose, or "".
 func (c Container) Project() string { return c.Labels[labelProject] }
 
-// isReplica reports whether `compose up` made the container. Any other inherits the project and the service from an image that Compose built.
-func (c Container) isReplica() bool {
+// ReplicaOf returns PROJECT/SERVICE in lower case if `compose up` made the container, and else "". Any other container inherits the project
+// and the service from an image that Compose built.
+func (c Container) ReplicaOf() string {
 	oneOff, _ := spelling.Switch(c.Labels[labelOneOff])
-	return c.Composed() && c.Labels[labelNumber] != "" && !oneOff
+	if !c.Composed() || c.Labels[labelNumber] == "" || oneOff {
+		return ""
+	}
+	return strings.ToLower(c.Service())
 }
 
 // OwnsNetwork reports whether a network has a name that Compose gives to those of the container's project.

@@ -11,6 +11,7 @@ import (
 type Asker struct {
 	Project  string // of Compose, or ""
 	Networks []string
+	Created  bool // the project has a container of the service with that name on this host, running or not
 }
 
 // Candidate is whatever has registered a name in one of the Asker's networks.
@@ -22,6 +23,7 @@ type Candidate struct {
 // Choice says which candidates answer for a name.
 type Choice struct {
 	Own      bool     // the asker's project has the name
+	Awaited  bool     // only Asker.Created says so
 	Holders  []Hosted // the claims that hold a single name, whether they run or not; the first stands for all
 	Reserved bool     // it is their service's name, or was moved to them
 	Between  []string // the services of several projects between which the asker would have to choose
@@ -33,7 +35,8 @@ type Choice struct {
 // Choose applies the rules of names to a short name in lower case:
 //
 //   - The asker's project comes first. If it has a service of that name, or a single service with that alias, no other project answers.
-//     That lasts while a single service is down, and after its removal while the project runs.
+//     That begins when the service is created on the asker's host. It lasts while a single service is down, and after its removal while
+//     the project runs.
 //   - A single name has one holder in each project: the service that it was last moved to, or else the one that is called so, or else the
 //     oldest with the label weave.single that has it as an alias. Nothing else answers, even while the holder is down.
 //   - Any other asker gets no answer if it would have to choose between projects.
@@ -49,6 +52,8 @@ func (v *View) Choose(name string, by Asker, all []Candidate) (c Choice) {
 	ownService := func(o Candidate) bool { return ProjectOf(o.Service) == by.Project && isCalled(o.Service, name) }
 	ownClaim := func(s standing) bool { return s.Project == by.Project }
 	c.Own = by.Project != "" && (slices.ContainsFunc(all, ownService) || slices.ContainsFunc(list, ownClaim))
+	c.Awaited = by.Created && !c.Own
+	c.Own = c.Own || by.Created
 	list = slices.DeleteFunc(list, func(s standing) bool { return s.right == shares || c.Own && !ownClaim(s) })
 	if len(list) == 0 {
 		c.project = by.Project

@@ -26,7 +26,7 @@ func answers(v *View, name, project string, services ...string) string {
 	for _, s := range services {
 		all = append(all, candidate(s))
 	}
-	choice := v.Indexed().Choose(name, Asker{project, []string{"back"}}, all)
+	choice := v.Indexed().Choose(name, Asker{Project: project, Networks: []string{"back"}}, all)
 	return strings.Join(slices.DeleteFunc(services, func(s string) bool { return !choice.Admits(candidate(s)) }), " ")
 }
 
@@ -64,6 +64,21 @@ func TestChoose(t *testing.T) {
 				t.Errorf("claims %q, running %q: %s gets %q, want %q", c.claims, c.running, cmp.Or(project, "no project"), got, want)
 			}
 		}
+	}
+}
+
+// Compose creates all containers before it starts the first, which must not get another project's service meanwhile.
+func TestCreatedService(t *testing.T) {
+	v := &View{Own: map[string]Claim{"blog/db": parseClaim("blog/db label")}}
+	blog := Candidate{"blog/db", "blog/db"}
+	plain := Candidate{"db", "db"}
+	own := Candidate{"shop/db", "shop/db"}
+	by := Asker{Project: "shop", Networks: []string{"back"}, Created: true}
+	if c := v.Indexed().Choose("db", by, []Candidate{blog, plain}); c.Admits(blog) || !c.Admits(plain) || !c.Awaited {
+		t.Errorf("before its start: %+v", c)
+	}
+	if c := v.Indexed().Choose("db", by, []Candidate{blog, own}); c.Admits(blog) || !c.Admits(own) || c.Awaited {
+		t.Errorf("after its start: %+v", c)
 	}
 }
 

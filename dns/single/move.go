@@ -49,7 +49,7 @@ func (c *Core) take(now time.Time, in Take) error {
 	}
 	v := c.view().Indexed()
 	m := Move{At: now.UnixMilli()}
-	m.Project = v.Choose(in.Name, Asker{ProjectOf(in.Claim.Service), in.Claim.Networks}, nil).project
+	m.Project = v.Choose(in.Name, Asker{Project: ProjectOf(in.Claim.Service), Networks: in.Claim.Networks}, nil).project
 	for _, s := range v.named[in.Name] {
 		m.At = max(m.At, s.At+1)
 	}

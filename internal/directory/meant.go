@@ -9,7 +9,7 @@ import (
 	"weave.example/weave/internal/api"
 )
 
-// A Chooser is single.View.Choose for a name in any form.
+// A Chooser is single.View.Choose for a name in any form. It clears Asker.Created unless that is true.
 type Chooser func(name string, by single.Asker, all []single.Candidate) single.Choice
 
 // Meant splits the entries that were found for a Ref into those that the container from would get for that name, and the others. why tells
@@ -18,7 +18,7 @@ func (choose Chooser) Meant(from Entry, ref Ref, found []Entry) (meant, others [
 	if choose == nil || ref.Host != "" || ref.Addr.IsValid() {
 		return found, nil, ""
 	}
-	by := single.Asker{Project: single.ProjectOf(from.Service)}
+	by := single.Asker{Project: single.ProjectOf(from.Service), Created: ref.Network == ""}
 	for _, c := range from.Interfaces {
 		if ref.Network == "" || c.In(ref.Network) {
 			by.Networks = append(by.Networks, segmentName(c))

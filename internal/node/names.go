@@ -41,6 +41,7 @@ func (n *node) openNames(ctx context.Context, p *part) (err error) {
 		HomeOf:      func(a netip.Addr) string { return cmp.Or(n.catalogue.List().Home(a), &networks.Network{}).Name },
 		Claims:      n.singles.Claims,
 		ServiceOf:   n.known.ServiceOf,
+		HasService:  n.engines.HasService,
 		HealthOf:    n.health.ForNames,
 		Asked: func(ctx context.Context) (netip.Addr, stack.MAC, bool) {
 			select {
@@ -112,6 +113,7 @@ func (n *node) chooser() directory.Chooser {
 		return nil
 	}
 	return func(name string, by single.Asker, all []single.Candidate) single.Choice {
+		by.Created = by.Created && n.names.Created(by.Project, name)
 		return n.singles.Claims().Choose(n.names.Short(name), by, all)
 	}
 }

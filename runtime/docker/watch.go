@@ -141,5 +141,8 @@ func (s *stream) event(m events.Message) (runtime.Event, bool) {
 		signal := signalNumber(m.Actor.Attributes["signal"])
 		return runtime.Event{Change: change, ID: id, Signal: signal, At: time.Unix(0, m.TimeNano)}, signal != 0 && signal != int(syscall.SIGKILL)
 	}
+	if change == runtime.Created { // the attributes include the labels
+		return runtime.Event{Change: change, ID: id, Service: runtime.Container{Labels: m.Actor.Attributes}.ReplicaOf()}, true
+	}
 	return runtime.Event{Change: change, ID: id, Network: network, OldName: strings.TrimPrefix(m.Actor.Attributes["oldName"], "/")}, true
 }

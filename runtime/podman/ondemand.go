@@ -122,12 +122,12 @@ func readPrinted(ctx context.Context, from *json.Decoder, to chan<- message) (in
 		var printed struct {
 			Type, Status, ID string
 			Health           string `json:"health_status"`
+			Attributes       map[string]string
 		}
 		if err := from.Decode(&printed); err != nil {
 			return n, err
 		}
-		m := message{Type: printed.Type, Action: printed.Status, HealthStatus: printed.Health}
-		m.Actor.ID = printed.ID
+		m := message{Type: printed.Type, Action: printed.Status, Actor: actor{printed.ID, printed.Attributes}, HealthStatus: printed.Health}
 		select {
 		case to <- m:
 		case <-ctx.Done():

@@ -18,16 +18,22 @@ var errTimeout = errors.New("the service does not answer")
 // changes maps libpod's container events.
 // See https://docs.podman.io/en/latest/markdown/podman-events.1.html.
 var changes = map[string]runtime.Change{
-	"start": runtime.Started, "died": runtime.Died, "remove": runtime.Removed, "rename": runtime.Renamed,
+	"create": runtime.Created, "start": runtime.Started, "died": runtime.Died, "remove": runtime.Removed, "rename": runtime.Renamed,
 	"health_status": runtime.HealthChanged, "pause": runtime.HealthChanged, "unpause": runtime.HealthChanged,
 }
 
 // message is an event of libpod, or the error that ends the stream.
 type message struct {
 	Type, Action string
-	Actor        struct{ ID string }
+	Actor        actor
 	HealthStatus string
 	Message      string `json:"message"`
+}
+
+// actor is the container of an event.
+type actor struct {
+	ID         string
+	Attributes map[string]string // include its labels
 }
 
 // checks holds the last status of containers' health checks, by ID. Podman reports every run of a check.
@@ -42,7 +48,11 @@ func (last checks) event(m message) (runtime.Event, bool) {
 		known = last[m.Actor.ID] != m.HealthStatus
 		last[m.Actor.ID] = m.HealthStatus
 	}
-	return runtime.Event{Change: change, ID: m.Actor.ID}, known && m.Type == "container" && m.Actor.ID != ""
+	ev := runtime.Event{Change: change, ID: m.Actor.ID}
+	if change == runtime.Created {
+		ev.Service = runtime.Container{Labels: m.Actor.Attributes}.ReplicaOf()
+	}
+	return ev, known && m.Type == "container" && m.Actor.ID != ""
 }
 
 // Watch implements runtime.Engine.
@@ -88,7 +98,7 @@ func (e *Engine) subscribe(ctx context.Context) (none runtime.Stream[message], e
 
 // openEvents requests the service's stream of events.
 func (e *Engine) openEvents(ctx context.Context, since string) (io.ReadCloser, error) {
-	const filters = `{"type":["container"],"event":["start","died","remove","rename","health_status","pause","unpause"]}`
+	const filters = `{"type":["container"],"event":["create","start","died","remove","rename","health_status","pause","unpause"]}`
 	return e.open(ctx, http.MethodGet, "/events", url.Values{"stream": {"true"}, "since": {since}, "filters": {filters}})
 }
 

@@ -46,6 +46,7 @@ type Engine struct {
 	log      *slog.Logger
 	state    atomic.Pointer[engineState]
 	answers  atomic.Pointer[sync.Map] // of Recall since the last event, by reference
+	services services
 	opened   time.Time
 	tried    chan struct{} // closed when the first attempt to connect has ended
 	reached  chan struct{} // closed at the first successful connection
@@ -229,6 +230,7 @@ func (e *Engine) watch(ctx context.Context, h Handler) error {
 	}()
 	for ev := range events {
 		e.answers.Store(new(sync.Map))
+		e.services.notice(ev)
 		h.Event(e, ev)
 		if ev.Change != runtime.Watching {
 			continue
@@ -245,6 +247,9 @@ func (e *Engine) connected(ctx context.Context, h Handler, version string) error
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	running, err := e.client.List(ctx)
+	if err == nil {
+		err = e.services.load(ctx, e.client)
+	}
 	if err != nil {
 		return fmt.Errorf("list containers: %w", err)
 	}

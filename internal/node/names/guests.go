@@ -73,6 +73,11 @@ func (l *Loop) Short(name string) string {
 	return strings.TrimSuffix(dns.Canonical(name), "."+string(l.Cfg.Domain))
 }
 
+// Created returns single.Asker.Created for a project and a name.
+func (l *Loop) Created(project, name string) bool {
+	return l != nil && project != "" && l.HasService != nil && l.HasService(strings.ToLower(project)+"/"+l.Short(name))
+}
+
 var noClaims single.View
 
 func (l *Loop) claims() *single.View {
@@ -110,6 +115,7 @@ func (l *Loop) displacedIn(segment uint16) func(netip.Addr, *dns.Set, func(netip
 		if by.Project == "" && !l.claims().Claimed(l.Short(set.Name())) && !slices.ContainsFunc(set.Entries, l.isGuest) {
 			return nil // without allocating
 		}
+		by.Created = l.Created(by.Project, set.Name())
 		if l.Networks != nil {
 			by.Networks = slices.Collect(maps.Keys(l.Networks(client.Unmap())))
 		}

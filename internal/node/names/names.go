@@ -80,6 +80,8 @@ type Host struct {
 	Claims func() *single.View
 	// ServiceOf returns the single.Claim.Service of a host's owner, or "". It may be nil.
 	ServiceOf func(host peer.Name, ownerID string) string
+	// HasService reports whether this host has a container of a service of Compose, running or not. It may be nil.
+	HasService func(service string) bool
 	// HealthOf returns the dns.Record.Health for an owner's records. Nil means that all are fit.
 	HealthOf func(ownerID string) string
 	Log      *slog.Logger

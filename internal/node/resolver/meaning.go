@@ -19,6 +19,7 @@ type scope struct {
 	sees       func(netip.Addr) bool // its addresses, in a network of weave
 	external   bool                  // the name has only addresses from `weave dns-add ADDRESS`
 	own        bool                  // the asker's project has the name there
+	empty      bool                  // the name is only kept from other projects there
 	rank       [4]int                // the lowest is searched first
 }
 
@@ -38,14 +39,14 @@ func (c asker) Means(name, suffix string) (string, func(netip.Addr) bool) {
 	for _, e := range order {
 		if target := e.Links[name]; target != "" && !qualified && (short || strings.EqualFold(suffix, e.Network)) {
 			linked = true
-			for _, s := range c.scopes(list, order, target, short) {
+			for _, s := range c.scopes(list, order, target, short, false) {
 				if s.network == e.Network {
 					return target, s.sees
 				}
 			}
 		}
 	}
-	switch all := c.scopes(list, order, name, short); {
+	switch all := c.scopes(list, order, name, short, short || qualified); {
 	case linked || len(all) == 0:
 		return "", nil
 	case all[0].sees == nil:
@@ -68,12 +69,13 @@ func (rs *Resolver) searchOrder(list []ports.Port) []runtime.Endpoint {
 }
 
 // scopes returns the networks of the ports that have a name, in the order of the search. If there are any, local adds those of the engine.
+// anywhere says that the query names no network.
 //
 // A network comes first if the container's Compose project has the name there. Among equals, the project's bridges come before the engine's
 // order, so that no container on another host displaces the project's own. Without an order, all of the project's networks come first, and
 // the default network comes last. External addresses count as part of every network, so they come after all others. A single service that is
-// down keeps its network's place, without addresses.
-func (c asker) scopes(list []ports.Port, order []runtime.Endpoint, name string, local bool) (all []scope) {
+// down keeps its network's place, without addresses. Another one that does not run comes last.
+func (c asker) scopes(list []ports.Port, order []runtime.Endpoint, name string, local, anywhere bool) (all []scope) {
 	if len(list) == 0 {
 		return nil
 	}
@@ -94,6 +96,9 @@ func (c asker) scopes(list []ports.Port, order []runtime.Endpoint, name string, 
 		if s.external {
 			s.rank[0] = 2
 		}
+		if s.empty {
+			s.rank[0] = 3
+		}
 		all = append(all, s)
 	}
 	full := name + "." + string(c.Cfg.Domain)
@@ -103,8 +108,17 @@ func (c asker) scopes(list []ports.Port, order []runtime.Endpoint, name string, 
 	}
 	choices := make([]names.Choice, len(list))
 	var hidden []netip.Addr
+	ofProject := func(n Neighbour) bool {
+		return self.Composed() && c.Records.Container(n.ID).Project() == self.Project()
+	}
+	created := anywhere && c.Names.Created(self.Project(), name)
+	if created && !local { // NAME.weave.local ignores a service that runs on a bridge
+		for _, neighbours := range c.neighbours(self.ID, name) {
+			created = created && !slices.ContainsFunc(neighbours, ofProject)
+		}
+	}
 	for i, p := range list {
-		by := single.Asker{Project: self.Project(), Networks: []string{c.Networks.NameOf(p.Segment)}}
+		by := single.Asker{Project: self.Project(), Networks: []string{c.Networks.NameOf(p.Segment)}, Created: created}
 		choices[i] = c.Names.Choose(full, by, c.through(list[i:i+1]))
 		hidden = append(hidden, choices[i].Hidden...)
 	}
@@ -114,7 +128,8 @@ func (c asker) scopes(list []ports.Port, order []runtime.Endpoint, name string, 
 		isMember := func(a netip.Addr) bool { return sees(a) && len(c.Names.Holders(a)) > 0 }
 		kept := choices[i].Vacant && (choices[i].Reserved || exists) // a claim also lists aliases that weave does not serve
 		if held := kept || c.Names.Has(full, isMember); held || c.Names.Has(full, sees) {
-			s := scope{network: c.Networks.Of(p.Segment, p.Endpoint).Name, sees: sees, external: !held, own: choices[i].Own}
+			s := scope{network: c.Networks.Of(p.Segment, p.Endpoint).Name, sees: sees, external: !held, own: choices[i].Own && !choices[i].Awaited}
+			s.empty = choices[i].Awaited && choices[i].Vacant
 			kind := separate
 			if j := slices.IndexFunc(order, func(e runtime.Endpoint) bool { return e.ID != "" && e.ID == p.Endpoint.ID }); j >= 0 {
 				s.network = order[j].Network
@@ -126,9 +141,6 @@ func (c asker) scopes(list []ports.Port, order []runtime.Endpoint, name string, 
 		}
 	}
 	if local && len(all) > 0 {
-		ofProject := func(n Neighbour) bool {
-			return self.Composed() && c.Records.Container(n.ID).Project() == self.Project()
-		}
 		for network, neighbours := range c.neighbours(self.ID, name) {
 			add(scope{network: network, neighbours: neighbours, own: slices.ContainsFunc(neighbours, ofProject)}, bridge)
 		}
