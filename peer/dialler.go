@@ -117,7 +117,7 @@ func newDialler(cfg Config) dialler {
 	}
 	k := dialler{
 		port: port, attempts: make(map[string]*attempt), known: make(map[string]int), dirty: true,
-		reached: cfg.Reached, forgotten: make(map[Name]bool), dropped: make(map[string]bool),
+		reached: cfg.Reached, forgotten: make(map[Name]bool), dropped: make(map[string]bool), lag: lag{hold: lagHold},
 	}
 	for _, a := range cfg.KnownAddresses {
 		if addr, err := ParseTarget(a, cfg.Port); err == nil && len(k.book) < maxBook && !slices.Contains(k.book, addr) {

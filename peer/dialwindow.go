@@ -17,8 +17,11 @@ const (
 	maxUnderWay = 4
 	// A dial is overdue after staggerDelay without an answer, and after answeredPatience with one, as from a stalled daemon.
 	answeredPatience = 3 * time.Second
-	// politeRounds is how many times the lag a peer needs to dial all others of a full mesh. That time is added to politeDelay.
+	// politeRounds is how many times the lag a peer needs to dial all others of a full mesh. That time is added to politeDelay,
+	// if the peer is reachable through others meanwhile.
 	politeRounds = sparseAbove / maxUnderWay
+	// lagHold keeps the lag up until the next connection can have joined. Otherwise the slowest hosts would forget that they are slow.
+	lagHold = 4
 )
 
 // noteAnswer records that a dial has a TCP connection.
@@ -104,7 +107,7 @@ func (w *dialWindow) admits(a *attempt, key [32]byte) bool {
 	case a.urgent(w.now):
 	case w.dials >= maxUnderWay, w.keys[key]:
 		return false
-	case a.polite && w.now.Before(turn):
+	case a.polite && a.present && w.now.Before(turn):
 		w.changes = earlier(w.changes, earlier(turn, w.now.Add(politeDelay))) // the lag decays
 		return false
 	}

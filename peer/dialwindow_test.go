@@ -122,6 +122,21 @@ func TestLagStretchesPoliteness(t *testing.T) {
 	}
 }
 
+// Where a connection takes many seconds, the next sample of the lag is as far away.
+func TestLongLagLasts(t *testing.T) {
+	b := newBench(t, testConfig(50))
+	b.lagBy(lagMax)
+	meetRack(b, 2, 2)
+	b.run(3 * lagMax)
+	if len(b.all.Dial) > 0 {
+		t.Errorf("dialled %v", b.all.Dial)
+	}
+	b.run(2 * lagMax)
+	if len(b.all.Dial) == 0 {
+		t.Error("the peer is not dialled")
+	}
+}
+
 func TestLagStretchesGreetings(t *testing.T) {
 	b := newBench(t, testConfig(1))
 	b.lagBy(5 * time.Second)

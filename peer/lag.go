@@ -14,6 +14,8 @@ const (
 type lag struct {
 	peak time.Duration
 	at   time.Time
+	// hold makes the half-life at least this many times the peak. It is for delays whose samples get rarer as they get longer.
+	hold int
 }
 
 func (l *lag) add(now time.Time, delay time.Duration) {
@@ -23,5 +25,6 @@ func (l *lag) add(now time.Time, delay time.Duration) {
 }
 
 func (l *lag) get(now time.Time) time.Duration {
-	return time.Duration(float64(l.peak) * math.Exp2(-max(now.Sub(l.at), 0).Seconds()/lagHalfLife.Seconds()))
+	halfLife := max(lagHalfLife, time.Duration(l.hold)*l.peak)
+	return time.Duration(float64(l.peak) * math.Exp2(-max(now.Sub(l.at), 0).Seconds()/halfLife.Seconds()))
 }
