@@ -451,6 +451,7 @@ func (s *projectSite) keepsProjectsApart(t *testing.T) {
 			t.Errorf("the host gets an answer for the name of two single services: %v", r)
 		}
 	}
+	bad(t, s.near.weave("dns-lookup", "queue.front"), "write p/queue or q/queue")
 	s.traces(t, "shop-web-1 queue.front", "p/queue", "q/queue")
 	s.traces(t, "p/app store", "p-store-1")
 
@@ -465,6 +466,10 @@ func (s *projectSite) keepsProjectsApart(t *testing.T) {
 	bad(t, s.near.weave("dns-add", "spare", "-h", "store"), "--move")
 	bad(t, s.near.weave("dns-add", "p-app-1", "-h", "jobs"), "--move")
 	bad(t, s.near.weave("dns-add", "p-tool-1", "-h", "app", "--move"), "no single name")
+	if r := s.near.weave("dns-add", "spare", "-h", "stoer", "--move"); r.RC != 0 || !strings.Contains(r.Stderr, "if that is a typo") {
+		t.Errorf("the move of a name that nobody had gives no warning: %v", r)
+	}
+	good(t, s.near.weave("dns-remove", "spare", "-h", "stoer"))
 	table.named = s.namingLabelled(t)
 	table.holds(t, "beside an alias", ofFarHost[0], projectRow{"p-app-1", "p-store-1", "p-store-1"}, projectRow{"p-app-1", "spare", "spare"})
 
