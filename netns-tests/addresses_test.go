@@ -217,7 +217,10 @@ func TestAddressesSurviveRestart(t *testing.T) {
 	c1, ip1 := attached(t, h1)
 	c2, ip2 := attached(t, h2)
 	checkShares(t, l.Hosts)
-	before := run(t, h1, "status", "ipam")
+	wanted := func() string { // host2 is unreachable for a moment if a second connection replaces the first
+		return strings.ReplaceAll(run(t, h1, "status", "ipam"), "- unreachable!", "")
+	}
+	before := wanted()
 	for _, end := range []func(){
 		func() { run(t, h1, "stop") },
 		func() { must(t, h1.KillAll()) },
@@ -238,7 +241,7 @@ func TestAddressesSurviveRestart(t *testing.T) {
 		if _, ip := attached(t, h1); ip == ip1 || ip == ip2 {
 			t.Errorf("%s was given out twice", ip)
 		}
-		before = run(t, h1, "status", "ipam")
+		before = wanted()
 	}
 	pings(t, c2, ip1, soon)
 }
