@@ -33,4 +33,21 @@ if [ ! -e "$client" ] && command -v micromamba >/dev/null; then
   fi
   rm -rf "$dir/client"
 fi
+
+# Debian's build of Podman spends half of each command on a table of characters' widths. Podman's own dependencies lack that table, so the
+# same release is built from its source, with the features that the tests use.
+podman=$dir/$suite/usr/bin/podman
+if [ ! -e "$podman.debian" ]; then
+  version=$(chroot "$dir/$suite" dpkg-query -W podman | cut -f2 | grep -oE '^[0-9.]+')
+  echo "Building Podman $version: some minutes, once …" >&2
+  if scripts/tools.sh gcc pkg-config libseccomp-dev libsqlite3-dev libsystemd-dev >&2 &&
+    GOBIN=$dir/podman CGO_ENABLED=1 GOFLAGS=-trimpath GOOS='' GOARCH='' "${GO:-go}" install -ldflags '-s -w' \
+      -tags apparmor,seccomp,systemd,libsqlite3,containers_image_openpgp,exclude_graphdriver_btrfs \
+      "github.com/containers/podman/v${version%%.*}/cmd/podman@v$version" >&2; then
+    mv --backup --suffix=.debian "$dir/podman/podman" "$podman"
+    rmdir "$dir/podman"
+  else
+    echo "Going on with Debian's Podman: the tests take longer." >&2
+  fi
+fi
 echo "$dir/$suite"

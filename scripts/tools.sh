@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# tools.sh TOOL…: makes sure that these programs, or modules such as python3-redis, are installed.
+# tools.sh TOOL…: makes sure that these programs, modules such as python3-redis, or headers such as libseccomp-dev, are installed.
 # As root it installs the missing ones. As a user it lists them and fails.
 set -euo pipefail
 
@@ -16,10 +16,12 @@ declare -A package=(
   [chromium-headless-shell]=chromium-headless-shell [prometheus]=prometheus [shellcheck]=shellcheck
   [ssh-keygen]=openssh-client [sshd]=openssh-server [etcd]=etcd-server [etcdctl]=etcd-client
   [redis-server]=redis-server [python3-redis]=python3-redis [pyflakes3]=pyflakes3
+  [pkg-config]=pkg-config [libseccomp-dev]=libseccomp-dev [libsqlite3-dev]=libsqlite3-dev [libsystemd-dev]=libsystemd-dev
 )
 installed() {
   case $1 in
   python3-*) /usr/bin/python3 -c "import ${1#*-}" 2>/dev/null ;;
+  *-dev) dpkg-query -W -f '${Status}' "$1" 2>/dev/null | grep -q 'ok installed' ;;
   *) command -v "$1" >/dev/null ;;
   esac
 }
