@@ -10,7 +10,8 @@ cd "$(dirname "$0")/.." || exit
 quick="hosts units"
 # Three areas run at once. They wait as much as they compute. Guests and a crowd need the machine to themselves.
 # The order keeps kube and docker from long, whose many daemons would make them miss deadlines and poll for longer.
-slow="packages stories long releases engines kube docker podman older readme user race" alone=(crowd kernel)
+# Short areas come last, so that the lanes end together.
+slow="packages stories long releases engines kube docker podman race older readme user" alone=(crowd kernel)
 repeats="arm64 science further race-rest"
 list=no
 [ "${1:-}" != --list ] || { list=yes && shift; }
