@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/ticker"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
@@ -238,6 +239,9 @@ func (e *Engine) watch(ctx context.Context, h Handler) error {
 		if err := e.connected(ctx, h, ev.ID); err != nil {
 			return err
 		}
+		// One damaged container can make this fail, which must not cut off those that run.
+		_ = failure.Try(ctx, e.log, func() error { return e.services.load(ctx, e.client) },
+			"cannot list the containers that do not run, so their names may lead to another project")
 	}
 	return lost
 }
@@ -247,9 +251,6 @@ func (e *Engine) connected(ctx context.Context, h Handler, version string) error
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	running, err := e.client.List(ctx)
-	if err == nil {
-		err = e.services.load(ctx, e.client)
-	}
 	if err != nil {
 		return fmt.Errorf("list containers: %w", err)
 	}

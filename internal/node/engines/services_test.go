@@ -2,8 +2,11 @@ package engines
 
 import (
 	"context"
+	"errors"
+	"log/slog"
 	"testing"
 
+	"weave.example/weave/internal/node/config"
 	"weave.example/weave/runtime"
 )
 
@@ -11,9 +14,31 @@ import (
 type inventory struct {
 	runtime.Engine
 	all []runtime.Container
+	err error
 }
 
-func (e inventory) All(context.Context) ([]runtime.Container, error) { return e.all, nil }
+func (e inventory) All(context.Context) ([]runtime.Container, error) { return e.all, e.err }
+
+func (inventory) List(context.Context) ([]runtime.Container, error) { return nil, nil }
+
+func (inventory) Watch(_ context.Context, events chan<- runtime.Event) error {
+	events <- runtime.Event{Change: runtime.Watching}
+	events <- runtime.Event{Change: runtime.Created, ID: "new", Service: "shop/db"}
+	return nil
+}
+
+// ignoring is a Handler that does nothing.
+type ignoring struct{ Handler }
+
+func (ignoring) Event(*Engine, runtime.Event)                         {}
+func (ignoring) Listed(context.Context, *Engine, []runtime.Container) {}
+
+func TestFailedInventoryKeepsTheConnection(t *testing.T) {
+	e := New(config.Engines[0], "", inventory{err: errors.New("damaged")}, config.Config{}, slog.New(slog.DiscardHandler))
+	if err := e.watch(t.Context(), ignoring{}); err != nil || !(Set{e}).HasService("shop/db") {
+		t.Errorf("the events after the failure are lost: %v", err)
+	}
+}
 
 func TestHasService(t *testing.T) {
 	first := runtime.Container{ID: "first", Labels: map[string]string{
