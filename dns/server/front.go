@@ -28,8 +28,8 @@ type Client interface {
 	Addr() netip.Addr
 	// Suffixes returns the suffixes for which Means may hold.
 	Suffixes() []string
-	// Settled reports whether the results of Means are reliable yet.
-	Settled() bool
+	// Settled reports whether the results of Means are reliable yet for the name in a query.
+	Settled(name string) bool
 	// Uses reports whether a server is one that the client's resolver asks.
 	Uses(server netip.Addr) bool
 	// Denies reports whether a server answers a type of query for a container's name without records, rather than forwarding it.
@@ -104,7 +104,8 @@ func await(ctx context.Context, done func() bool) {
 
 // early reports whether the verdict on the parsed query may change once this host knows more.
 func (f *Front) early() bool {
-	cfg, name, settled := &f.s.cfg, string(f.w.q.name), f.c.Settled()
+	cfg, name := &f.s.cfg, string(f.w.q.name)
+	settled := f.c.Settled(name)
 	if settled && f.s.known() {
 		return false
 	}

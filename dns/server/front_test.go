@@ -23,7 +23,7 @@ type container struct {
 func (*container) Addr() netip.Addr              { return netip.MustParseAddr("10.0.0.9") }
 func (*container) Suffixes() []string            { return []string{"app"} }
 func (*container) Sees(a netip.Addr) bool        { return a == netip.MustParseAddr("10.0.0.1") }
-func (c *container) Settled() bool               { return !c.unsettled.Load() }
+func (c *container) Settled(string) bool         { return !c.unsettled.Load() }
 func (c *container) Served(_, _ netip.Addr) bool { return c.served }
 func (c *container) Forwards() bool              { return !c.sealed }
 

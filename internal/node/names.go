@@ -42,6 +42,7 @@ func (n *node) openNames(ctx context.Context, p *part) (err error) {
 		Claims:      n.singles.Claims,
 		ServiceOf:   n.known.ServiceOf,
 		HasService:  n.engines.HasService,
+		Listing:     n.engines.Listing,
 		HealthOf:    n.health.ForNames,
 		Asked: func(ctx context.Context) (netip.Addr, stack.MAC, bool) {
 			select {

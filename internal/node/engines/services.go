@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 )
 
@@ -16,12 +17,11 @@ type services struct {
 }
 
 // load replaces all services by those of the engine's containers.
-func (s *services) load(ctx context.Context, client runtime.Engine) error {
-	inventory, ok := client.(runtime.Inventory)
-	if !ok {
-		return nil
+func (s *services) load(ctx context.Context, client runtime.Engine) (err error) {
+	var all []runtime.Container
+	if inventory, ok := client.(runtime.Inventory); ok {
+		all, err = inventory.All(ctx)
 	}
-	all, err := inventory.All(ctx)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.of = map[string]string{}
@@ -56,11 +56,21 @@ func (s *services) add(id, service string) {
 	}
 }
 
-// HasService reports whether a connected engine has a container of a service, as runtime.Container.ReplicaOf names it. It does not ask them.
+// HasService reports whether an engine has a container of a service, as runtime.Container.ReplicaOf names it. It does not ask them, and
+// leaves out an engine that runs without its service, since that reports no removal.
 func (all Set) HasService(service string) bool {
 	return slices.ContainsFunc(all, func(e *Engine) bool {
 		e.services.mu.RLock()
 		defer e.services.mu.RUnlock()
-		return e.Connected() && e.services.count[service] > 0
+		return !e.state.Load().optional && e.services.count[service] > 0
+	})
+}
+
+// Listing reports whether HasService still waits for an engine's first list.
+func (all Set) Listing() bool {
+	return slices.ContainsFunc(all, func(e *Engine) bool {
+		e.services.mu.RLock()
+		defer e.services.mu.RUnlock()
+		return e.services.of == nil && (!wait.IsClosed(e.tried) || e.Connected())
 	})
 }

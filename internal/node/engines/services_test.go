@@ -35,7 +35,10 @@ func (ignoring) Listed(context.Context, *Engine, []runtime.Container) {}
 
 func TestFailedInventoryKeepsTheConnection(t *testing.T) {
 	e := New(config.Engines[0], "", inventory{err: errors.New("damaged")}, config.Config{}, slog.New(slog.DiscardHandler))
-	if err := e.watch(t.Context(), ignoring{}); err != nil || !(Set{e}).HasService("shop/db") {
+	if !(Set{e}).Listing() {
+		t.Error("the services count as known before the first connection")
+	}
+	if err := e.watch(t.Context(), ignoring{}); err != nil || !(Set{e}).HasService("shop/db") || (Set{e}).Listing() {
 		t.Errorf("the events after the failure are lost: %v", err)
 	}
 }
@@ -54,8 +57,10 @@ func TestHasService(t *testing.T) {
 	if err := e.services.load(t.Context(), inventory{all: []runtime.Container{first}}); err != nil {
 		t.Fatal(err)
 	}
+	e.state.Store(&engineState{optional: true})
+	check("without its service", false)
 	e.state.Store(&engineState{})
-	check("not connected", false)
+	check("restarting", true)
 	e.state.Store(&engineState{connected: true})
 	check("listed", true)
 	e.services.notice(runtime.Event{Change: runtime.Created, ID: "first", Service: "shop/db"})

@@ -78,6 +78,23 @@ func (l *Loop) Created(project, name string) bool {
 	return l != nil && project != "" && l.HasService != nil && l.HasService(strings.ToLower(project)+"/"+l.Short(name))
 }
 
+// AwaitsServices reports whether the results of Created are not reliable yet.
+func (l *Loop) AwaitsServices() bool { return l.Listing != nil && l.Listing() }
+
+// IsForeign reports whether a label of a name is held by another project than the given one. It is false without a project.
+func (l *Loop) IsForeign(project, name string) bool {
+	foreign := func(o dns.Owned) bool {
+		other := single.ProjectOf(l.candidate(o).Service)
+		return project != "" && other != "" && other != project
+	}
+	for label := range strings.SplitSeq(name, ".") {
+		if set := l.setOf(label + "." + string(l.Cfg.Domain)); set != nil && slices.ContainsFunc(set.Entries, foreign) {
+			return true
+		}
+	}
+	return false
+}
+
 var noClaims single.View
 
 func (l *Loop) claims() *single.View {

@@ -82,6 +82,8 @@ type Host struct {
 	ServiceOf func(host peer.Name, ownerID string) string
 	// HasService reports whether this host has a container of a service of Compose, running or not. It may be nil.
 	HasService func(service string) bool
+	// Listing reports whether HasService still waits for an engine's first list. It may be nil.
+	Listing func() bool
 	// HealthOf returns the dns.Record.Health for an owner's records. Nil means that all are fit.
 	HealthOf func(ownerID string) string
 	Log      *slog.Logger

@@ -83,8 +83,19 @@ func (rs *Resolver) domains() (list []string) {
 	return list
 }
 
-// Settled holds unless the asker's engine has yet to describe it.
-func (c asker) Settled() bool {
+// project returns the asker's project of Compose, or "".
+func (c asker) project() string {
+	for _, p := range c.ports() {
+		return c.Records.Container(p.OwnerID()).Project()
+	}
+	return ""
+}
+
+// Settled holds unless the asker's engine has yet to describe it, or to list the services of its project.
+func (c asker) Settled(name string) bool {
+	if c.Names.AwaitsServices() && c.Names.IsForeign(c.project(), name) {
+		return false
+	}
 	return !slices.ContainsFunc(c.ports(), func(p ports.Port) bool {
 		engine := c.Records.Container(p.OwnerID()).Engine
 		return slices.ContainsFunc(c.Engines, func(q Engine) bool { return q.Unsure(p, engine) })
