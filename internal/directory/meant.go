@@ -53,7 +53,7 @@ func (choose Chooser) Meant(from Entry, ref Ref, found []Entry) (meant, others [
 	case choice.Single():
 		why = fmt.Sprintf("%s; write %s if you mean that container", choice.Reason(ref.Name), others[0])
 	default:
-		why = fmt.Sprintf("%s/%s is stopped or does not exist; start it, or write %s if you mean the other project's", by.Project, ref.Name, others[0].Service)
+		why = fmt.Sprintf("%s/%s is stopped or does not exist; start it, or write %s if you mean the other project's", by.Project, ref.Name, others[0].Name)
 	}
 	return meant, others, why
 }
