@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -501,6 +502,10 @@ func (s *projectSite) keepsProjectsApart(t *testing.T) {
 		return nil
 	})
 	table.holds(t, "removed", projectRow{"q-app-1", "db db.weave.local", ""}, projectRow{"q-tool-1", "db", ""})
+
+	// The engine would answer with the containers of both projects.
+	good(t, s.near.weave("stop"))
+	table.holds(t, "without the daemon", projectRow{"p-app-1", "queue", ""}, projectRow{"p-app-1", "app", "p-app-1"}, projectRow{"q-app-1", "app", "q-app-1"})
 }
 
 // startEqualProjects starts p and q. The store of q is also in front, which comes before p_default in Docker's order. shop's web joins the
@@ -540,7 +545,19 @@ func (s *projectSite) awaitsOwnService(t *testing.T) {
 	good(t, s.compose(t, s.near, "p", equalFile, "create queue"))
 	table.holds(t, "created", projectRow{"p-app-1", names, ""}, projectRow{"p-app-1", "queue.front q-queue-1", "q-queue-1"})
 	s.traces(t, "p/app queue", "p/queue is stopped")
-	good(t, s.near.weave("restart"))
+	var restart sync.WaitGroup
+	defer restart.Wait()
+	restarted := make(chan lab.Result, 1)
+	restart.Go(func() { restarted <- s.near.weave("restart") })
+	for len(restarted) == 0 {
+		if got := table.answer("p-app-1", "queue"); got == "q-queue-1" {
+			t.Fatalf("during a restart, queue leads to %s", got)
+		}
+	}
+	good(t, <-restarted)
+	if got := table.answer("p-app-1", "queue"); got == "q-queue-1" {
+		t.Errorf("after a restart, queue leads to %s", got)
+	}
 	table.holds(t, "created before the daemon's start", projectRow{"p-app-1", "q-queue-1", "q-queue-1"}, projectRow{"p-app-1", names, ""})
 	good(t, s.near.client("rm", "p-queue-1"))
 	table.holds(t, "removed before its start", projectRow{"p-app-1", names, "q-queue-1"})

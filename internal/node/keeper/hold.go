@@ -2,6 +2,7 @@ package keeper
 
 import (
 	"os"
+	"strings"
 	"sync"
 
 	mdns "github.com/miekg/dns"
@@ -30,7 +31,7 @@ func hold(it Item) *holder {
 	return h
 }
 
-// read starts to hold back up to limit queries. Of the others it denies those in the domain, and passes the rest.
+// read starts to hold back up to limit queries. Of the others it answers those in the domain or pinned, and passes the rest.
 func (h *holder) read(limit int) {
 	q, err := queries.New(h.files)
 	if err != nil {
@@ -44,7 +45,7 @@ func (h *holder) read(limit int) {
 		for m, err := q.Read(); err == nil; m, err = q.Read() {
 			if len(h.held) < limit && server.MayClaim(m.Message, h.Suffixes) {
 				h.held = append(h.held, m)
-			} else if answer := denial(m, h.Domain); answer != nil {
+			} else if answer := h.answer(m); answer != nil {
 				q.Answer(m, answer)
 			} else {
 				q.Pass(m)
@@ -53,18 +54,37 @@ func (h *holder) read(limit int) {
 	})
 }
 
-// denial returns the answer to a query in a domain, and nil for any other. The answer is NXDOMAIN, because after other errors resolvers wait
-// or skip the rest of their search list. It has no SOA record, so that no cache keeps it (RFC 2308, section 5).
-func denial(m queries.Query, domain string) []byte {
+// answer returns the answer to a query for a pinned name or in the domain, and nil for any other. Without addresses it is NXDOMAIN, because
+// after other errors resolvers wait or skip the rest of their search list. It has no SOA record, so that no cache keeps it (RFC 2308, section 5).
+func (it Item) answer(m queries.Query) []byte {
 	if to := m.To.Addr(); to != runtime.ServiceAddress() && runtime.ServiceRange().Contains(to) { // another weave runs in the namespace
 		return nil
 	}
 	var query mdns.Msg
-	if domain == "" || query.Unpack(m.Message) != nil || len(query.Question) != 1 || !mdns.IsSubDomain(domain+".", query.Question[0].Name) {
+	if it.Domain == "" || query.Unpack(m.Message) != nil || len(query.Question) != 1 {
 		return nil
 	}
-	reply := new(mdns.Msg).SetRcode(&query, mdns.RcodeNameError)
+	q := query.Question[0]
+	addrs, pinned := it.Pinned[strings.TrimSuffix(strings.ToLower(q.Name), ".")]
+	if !pinned && !mdns.IsSubDomain(it.Domain+".", q.Name) {
+		return nil
+	}
+	reply := new(mdns.Msg).SetReply(&query)
 	reply.RecursionAvailable = true
+	if len(addrs) == 0 {
+		reply.Rcode = mdns.RcodeNameError
+	}
+	header := mdns.RR_Header{Name: q.Name, Rrtype: q.Qtype, Class: mdns.ClassINET}
+	for _, a := range addrs {
+		switch {
+		case a.Is4() && q.Qtype == mdns.TypeA:
+			reply.Answer = append(reply.Answer, &mdns.A{Hdr: header, A: a.AsSlice()})
+		case a.Is6() && q.Qtype == mdns.TypeAAAA:
+			reply.Answer = append(reply.Answer, &mdns.AAAA{Hdr: header, AAAA: a.AsSlice()})
+		}
+	}
+	reply.Truncate(mdns.MinMsgSize)
+	reply.Truncated = false   // by TCP, the engine would answer
 	answer, _ := reply.Pack() // its question has been unpacked
 	return answer
 }

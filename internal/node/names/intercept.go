@@ -34,6 +34,8 @@ type Client interface {
 	server.Client
 	// Name returns the name of its container, for the user.
 	Name() string
+	// Pinned returns the short names that its engine would resolve to the wrong project, each with its right addresses on this host.
+	Pinned() map[string][]netip.Addr
 }
 
 // readRetry is the pause after a queue could not be read.
@@ -151,7 +153,8 @@ func (l *Loop) NoteNetworks(id runtime.Identity) {
 	}
 }
 
-// Bequeath stops serving the intercepted namespaces, so that the keeper can take over. It first sends the keeper their suffixes.
+// Bequeath stops serving the intercepted namespaces, so that the keeper can take over. It first sends the keeper their suffixes and
+// pinned names.
 func (l *Loop) Bequeath() {
 	if l == nil {
 		return
@@ -160,6 +163,10 @@ func (l *Loop) Bequeath() {
 	running := slices.Collect(maps.Values(l.interceptions.running))
 	for _, x := range running {
 		x.keep()
+		x.kept.Pinned = x.client.Pinned()
+		if len(x.kept.Pinned) > 0 {
+			l.Keeper.Put(x.kept)
+		}
 	}
 	l.interceptions.mu.Unlock()
 	for _, x := range running {
