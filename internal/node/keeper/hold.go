@@ -84,7 +84,7 @@ func (it Item) answer(m queries.Query) []byte {
 		}
 	}
 	reply.Truncate(mdns.MinMsgSize)
-	reply.Truncated = false   // by TCP, the engine would answer
+	reply.Truncated = false   // the engine would answer the retry by TCP
 	answer, _ := reply.Pack() // its question has been unpacked
 	return answer
 }

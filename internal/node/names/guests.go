@@ -81,11 +81,12 @@ func (l *Loop) Created(project, name string) bool {
 // AwaitsServices reports whether the results of Created are not reliable yet.
 func (l *Loop) AwaitsServices() bool { return l.Listing != nil && l.Listing() }
 
-// IsForeign reports whether a label of a name is held by another project than the given one. It is false without a project.
+// IsForeign reports whether a label of a name may be held by another project than the given one. It is false without a project.
 func (l *Loop) IsForeign(project, name string) bool {
 	foreign := func(o dns.Owned) bool {
-		other := single.ProjectOf(l.candidate(o).Service)
-		return project != "" && other != "" && other != project
+		service := l.candidate(o).Service // another host's may become known after its names
+		other := single.ProjectOf(service)
+		return project != "" && (service == "" || other != "" && other != project)
 	}
 	for label := range strings.SplitSeq(name, ".") {
 		if set := l.setOf(label + "." + string(l.Cfg.Domain)); set != nil && slices.ContainsFunc(set.Entries, foreign) {

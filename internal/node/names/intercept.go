@@ -163,14 +163,23 @@ func (l *Loop) Bequeath() {
 	running := slices.Collect(maps.Values(l.interceptions.running))
 	for _, x := range running {
 		x.keep()
-		x.kept.Pinned = x.client.Pinned()
-		if len(x.kept.Pinned) > 0 {
-			l.Keeper.Put(x.kept)
-		}
 	}
 	l.interceptions.mu.Unlock()
 	for _, x := range running {
+		x.pin(x.client.Pinned())
+	}
+	for _, x := range running {
 		x.pause()
+	}
+}
+
+// pin gives the keeper the pinned names of a namespace, unless it has none or has ended.
+func (x *interception) pin(names map[string][]netip.Addr) {
+	x.interceptions.mu.Lock()
+	defer x.interceptions.mu.Unlock()
+	if len(names) > 0 && x.interceptions.running[x.id] == x {
+		x.kept.Pinned = names
+		x.Keeper.Put(x.kept)
 	}
 }
 
