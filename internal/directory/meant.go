@@ -9,8 +9,9 @@ import (
 	"weave.example/weave/internal/api"
 )
 
-// A Chooser is single.View.Choose for a name in any form. It clears Asker.Created unless that is true.
-type Chooser func(name string, by single.Asker, all []single.Candidate) single.Choice
+// A Chooser is single.View.Choose for a name in any form. It sets Asker.Created from the services on the host with the given peer name,
+// if it knows them.
+type Chooser func(name string, by single.Asker, peer string, all []single.Candidate) single.Choice
 
 // Meant splits the entries that were found for a Ref into those that the container from would get for that name, and the others. why tells
 // the user what to write for one of the others. A Ref with a host means what it says.
@@ -18,7 +19,7 @@ func (choose Chooser) Meant(from Entry, ref Ref, found []Entry) (meant, others [
 	if choose == nil || ref.Host != "" || ref.Addr.IsValid() {
 		return found, nil, ""
 	}
-	by := single.Asker{Project: single.ProjectOf(from.Service), Created: ref.Network == ""}
+	by := single.Asker{Project: single.ProjectOf(from.Service)}
 	for _, c := range from.Interfaces {
 		if ref.Network == "" || c.In(ref.Network) {
 			by.Networks = append(by.Networks, segmentName(c))
@@ -33,7 +34,11 @@ func (choose Chooser) Meant(from Entry, ref Ref, found []Entry) (meant, others [
 			all = append(all, e.candidate())
 		}
 	}
-	choice := choose(ref.Name, by, all)
+	peer := from.Peer
+	if ref.Network != "" { // a service that does not run is in no network
+		peer = ""
+	}
+	choice := choose(ref.Name, by, peer, all)
 	for _, e := range found {
 		project := single.ProjectOf(e.Service)
 		foreign := by.Project != "" && project != by.Project && strings.EqualFold(e.Service, project+"/"+ref.Name)

@@ -113,8 +113,8 @@ func (n *node) chooser() directory.Chooser {
 	if n.names == nil {
 		return nil
 	}
-	return func(name string, by single.Asker, all []single.Candidate) single.Choice {
-		by.Created = by.Created && n.names.Created(by.Project, name)
+	return func(name string, by single.Asker, peer string, all []single.Candidate) single.Choice {
+		by.Created = peer == n.memory.Name.String() && n.names.Created(by.Project, name)
 		return n.singles.Claims().Choose(n.names.Short(name), by, all)
 	}
 }

@@ -158,7 +158,7 @@ func (t *Tracer) findName(ctx context.Context, s view, typed string, sources []d
 
 // meant returns the ends without the containers that the source would not get for a word, and the reason.
 func (t *Tracer) meant(s view, sources []diagnosis.End, word string, ends []diagnosis.End) (_ []diagnosis.End, why string) {
-	from := directory.Entry{Name: sources[0].Name}
+	from := directory.Entry{Name: sources[0].Name, Peer: sources[0].Peer}
 	for _, e := range sources {
 		from.Interfaces = append(from.Interfaces, api.Interface{Network: e.Network, Segment: e.Segment})
 	}
