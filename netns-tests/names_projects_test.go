@@ -504,8 +504,41 @@ func (s *projectSite) keepsProjectsApart(t *testing.T) {
 	table.holds(t, "removed", projectRow{"q-app-1", "db db.weave.local", ""}, projectRow{"q-tool-1", "db", ""})
 
 	// The engine would answer with the containers of both projects.
+	apart := []projectRow{{"p-app-1", "queue queue.front", ""}, {"p-app-1", "app app.front", "p-app-1"}, {"q-app-1", "app app.front", "q-app-1"}}
+	s.waitsForStalledDaemon(t, table)
 	good(t, s.near.weave("stop"))
-	table.holds(t, "without the daemon", projectRow{"p-app-1", "queue", ""}, projectRow{"p-app-1", "app", "p-app-1"}, projectRow{"q-app-1", "app", "q-app-1"})
+	table.holds(t, "after a stop", apart...)
+
+	good(t, s.near.weave("launch", "--resume", "--no-restart"))
+	table.holds(t, "after a start", apart...)
+	pid := s.waitsForStalledDaemon(t, table)
+	must(t, unix.Kill(pid, unix.SIGKILL))
+	table.holds(t, "after a crash", apart...)
+}
+
+// waitsForStalledDaemon checks that the engine gets a container's queries while the daemon is stalled, except those for a service of both
+// projects. It returns the daemon's process ID.
+func (s *projectSite) waitsForStalledDaemon(t *testing.T, table *projectTable) int {
+	c := table.askers["q-app-1"]
+	eventually(t, soon, func() error {
+		if rules := system(t, c.NS, "nft", "list", "ruleset"); !strings.Contains(rules, "0x361707000") { // the name app in a query
+			return fmt.Errorf("app is not pinned:\n%s", rules)
+		}
+		return nil
+	})
+	pid := listenerOf(t, s.near.Path("/run/weave/weave-api.sock"))
+	must(t, unix.Kill(pid, unix.SIGSTOP))
+	defer func() { must(t, unix.Kill(pid, unix.SIGCONT)) }()
+	eventually(t, soon, func() error {
+		if c.ask(forA(outsideName)) == noAnswer {
+			return errors.New("no query passes the stalled daemon")
+		}
+		return nil
+	})
+	if got := c.ask(forA("app")); got != noAnswer {
+		t.Errorf("while the daemon is stalled, app leads to %s", table.named(got))
+	}
+	return pid
 }
 
 // startEqualProjects starts p and q. The store of q is also in front, which comes before p_default in Docker's order. shop's web joins the

@@ -145,6 +145,7 @@ func (n *node) openResolver(_ context.Context, p *part) error {
 		}
 	})
 	if n.names != nil {
+		p.loop(followEngines, "pin the names of projects", func(ctx context.Context) error { return n.names.FollowPins(ctx, r.Pins) })
 		n.ports.OnChange(func(ownerID string) {
 			for _, port := range n.ports.Of(ownerID) {
 				n.names.NoteNetworks(port.Namespace().ID)

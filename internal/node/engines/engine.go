@@ -241,7 +241,7 @@ func (e *Engine) watch(ctx context.Context, h Handler) error {
 		}
 		// One damaged container can make this fail, which must not cut off those that run.
 		_ = failure.Try(ctx, e.log, func() error { return e.services.load(ctx, e.client) },
-			"cannot list the containers that do not run, so their names may lead to another project")
+			"cannot list the containers that do not run, so no project gets the services of another")
 	}
 	return lost
 }

@@ -11,9 +11,10 @@ import (
 
 // services knows the services of Compose of which an engine has containers, running or not.
 type services struct {
-	mu    sync.RWMutex
-	of    map[string]string // by the container's ID
-	count map[string]int    // of containers
+	mu     sync.RWMutex
+	of     map[string]string // by the container's ID
+	count  map[string]int    // of containers
+	failed bool              // the last load has failed
 }
 
 // load replaces all services by those of the engine's containers.
@@ -26,6 +27,7 @@ func (s *services) load(ctx context.Context, client runtime.Engine) (err error) 
 	defer s.mu.Unlock()
 	s.of = map[string]string{}
 	s.count = map[string]int{}
+	s.failed = err != nil
 	for _, c := range all {
 		s.add(c.ID, c.ReplicaOf())
 	}
@@ -57,13 +59,17 @@ func (s *services) add(id, service string) {
 }
 
 // HasService reports whether an engine has a container of a service, as runtime.Container.ReplicaOf names it. It does not ask them, and
-// leaves out an engine that runs without its service, since that reports no removal.
-func (all Set) HasService(service string) bool {
-	return slices.ContainsFunc(all, func(e *Engine) bool {
+// leaves out an engine that runs without its service, since that reports no removal. unsure says that an engine's list is missing.
+func (all Set) HasService(service string) (has, unsure bool) {
+	for _, e := range all {
 		e.services.mu.RLock()
-		defer e.services.mu.RUnlock()
-		return !e.state.Load().optional && e.services.count[service] > 0
-	})
+		if !e.state.Load().optional {
+			has = has || e.services.count[service] > 0
+			unsure = unsure || e.services.failed
+		}
+		e.services.mu.RUnlock()
+	}
+	return has, unsure || all.Listing()
 }
 
 // Listing reports whether HasService still waits for an engine's first list.

@@ -38,8 +38,13 @@ func TestFailedInventoryKeepsTheConnection(t *testing.T) {
 	if !(Set{e}).Listing() {
 		t.Error("the services count as known before the first connection")
 	}
-	if err := e.watch(t.Context(), ignoring{}); err != nil || !(Set{e}).HasService("shop/db") || (Set{e}).Listing() {
+	err := e.watch(t.Context(), ignoring{})
+	has, unsure := Set{e}.HasService("shop/db")
+	if err != nil || !has || (Set{e}).Listing() {
 		t.Errorf("the events after the failure are lost: %v", err)
+	}
+	if !unsure {
+		t.Error("the services count as complete after the failure")
 	}
 }
 
@@ -50,8 +55,8 @@ func TestHasService(t *testing.T) {
 	e := &Engine{}
 	check := func(when string, want bool) {
 		t.Helper()
-		if got := (Set{e}).HasService("shop/db"); got != want {
-			t.Errorf("%s: got %v, want %v", when, got, want)
+		if got, unsure := (Set{e}).HasService("shop/db"); got != want || unsure {
+			t.Errorf("%s: got %v and unsure %v, want %v", when, got, unsure, want)
 		}
 	}
 	if err := e.services.load(t.Context(), inventory{all: []runtime.Container{first}}); err != nil {

@@ -54,7 +54,7 @@ type Item struct {
 	Domain   string   `json:",omitempty"` // of Queries: its names must not reach other servers
 	Watched  bool     `json:",omitempty"` // of Queries: see queries.Queue.Watch. A release that changes those rules must rename the field
 
-	// Pinned holds short names that must not reach the engine's server, with their addresses. It is for Queries, and set only at a stop.
+	// Pinned holds the names of Queries that must not reach the engine's server, with their addresses.
 	Pinned map[string][]netip.Addr `json:",omitempty"`
 
 	// FDs are the descriptors. An os.File would join the runtime's poller, and wake the keeper for each packet.

@@ -73,9 +73,20 @@ func (l *Loop) Short(name string) string {
 	return strings.TrimSuffix(dns.Canonical(name), "."+string(l.Cfg.Domain))
 }
 
-// Created returns single.Asker.Created for a project and a name.
+// Created returns single.Asker.Created for a project and a name. While the engines cannot tell, it holds for every name of a service.
 func (l *Loop) Created(project, name string) bool {
-	return l != nil && project != "" && l.HasService != nil && l.HasService(strings.ToLower(project)+"/"+l.Short(name))
+	if l == nil || project == "" || l.HasService == nil {
+		return false
+	}
+	name = l.Short(name)
+	has, unsure := l.HasService(strings.ToLower(project) + "/" + name)
+	if has || !unsure {
+		return has
+	}
+	set := l.setOf(name + "." + string(l.Cfg.Domain))
+	return set != nil && slices.ContainsFunc(set.Entries, func(o dns.Owned) bool {
+		return strings.HasSuffix(strings.ToLower(l.candidate(o).Service), "/"+name)
+	})
 }
 
 // AwaitsServices reports whether the results of Created are not reliable yet.

@@ -32,4 +32,10 @@ func TestServerChoosesHolders(t *testing.T) {
 	expect(t, "hidden from the host", hidden(9, "db"), "[10.32.0.2]")
 	expect(t, "hidden from the host", hidden(9, "web"), "[]")
 	expect(t, "hidden from shop", hidden(1, "web"), "[10.32.0.4]")
+
+	must(t, l.Add(t.Context(), []dns.Record{record("blog/mail", "mail", 5), record("blog/mail", "blog-mail-1", 5)}))
+	expect(t, "hidden of a service that shop lacks", hidden(1, "mail"), "[]")
+	l.HasService = func(string) (has, unsure bool) { return false, true }
+	expect(t, "hidden of a service that shop may have", hidden(1, "mail"), "[10.32.0.5]")
+	expect(t, "hidden of its container", hidden(1, "blog-mail-1"), "[]")
 }

@@ -14,6 +14,7 @@ import (
 	"weave.example/weave/dns/server"
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/keeper"
+	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
@@ -34,8 +35,6 @@ type Client interface {
 	server.Client
 	// Name returns the name of its container, for the user.
 	Name() string
-	// Pinned returns the short names that its engine would resolve to the wrong project, each with its right addresses on this host.
-	Pinned() map[string][]netip.Addr
 }
 
 // readRetry is the pause after a queue could not be read.
@@ -88,6 +87,7 @@ func (l *Loop) Intercept(id runtime.Identity, open func() ([]*os.File, error), s
 	}
 	all.running[id] = x
 	x.keep()
+	queue.Wake(l.pinsStale)
 	x.working.Go(func() { x.serve(ctx) })
 	return func() {
 		closed := make(chan struct{})
@@ -131,7 +131,7 @@ func (x *interception) openQueue(open func() ([]*os.File, error)) (err error) {
 	if err != nil {
 		x.Log.Debug("cannot watch a container's DNS queue; its queries will block if the daemon stalls", "container", x.client.Addr(), "err", err)
 	}
-	x.kept = keeper.Item{Key: key, Domain: string(x.Cfg.Domain), Watched: err == nil, FDs: rootless.Descriptors(x.files)}
+	x.kept = keeper.Item{Key: key, Domain: string(x.Cfg.Domain), Watched: err == nil, Pinned: left.Pinned, FDs: rootless.Descriptors(x.files)}
 	return nil
 }
 
@@ -146,6 +146,7 @@ func (x *interception) keep() {
 
 // NoteNetworks tells the keeper which names to hold back in a namespace whose networks may have changed.
 func (l *Loop) NoteNetworks(id runtime.Identity) {
+	queue.Wake(l.pinsStale)
 	l.interceptions.mu.Lock()
 	defer l.interceptions.mu.Unlock()
 	if x := l.interceptions.running[id]; x != nil {
@@ -153,8 +154,7 @@ func (l *Loop) NoteNetworks(id runtime.Identity) {
 	}
 }
 
-// Bequeath stops serving the intercepted namespaces, so that the keeper can take over. It first sends the keeper their suffixes and
-// pinned names.
+// Bequeath stops serving the intercepted namespaces, so that the keeper can take over. It first sends the keeper their suffixes.
 func (l *Loop) Bequeath() {
 	if l == nil {
 		return
@@ -166,20 +166,7 @@ func (l *Loop) Bequeath() {
 	}
 	l.interceptions.mu.Unlock()
 	for _, x := range running {
-		x.pin(x.client.Pinned())
-	}
-	for _, x := range running {
 		x.pause()
-	}
-}
-
-// pin gives the keeper the pinned names of a namespace, unless it has none or has ended.
-func (x *interception) pin(names map[string][]netip.Addr) {
-	x.interceptions.mu.Lock()
-	defer x.interceptions.mu.Unlock()
-	if len(names) > 0 && x.interceptions.running[x.id] == x {
-		x.kept.Pinned = names
-		x.Keeper.Put(x.kept)
 	}
 }
 

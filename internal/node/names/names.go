@@ -19,6 +19,7 @@ import (
 	"weave.example/weave/internal/node/coreloop"
 	"weave.example/weave/internal/node/keeper"
 	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/netlink"
@@ -45,6 +46,7 @@ type Loop struct {
 	upstreams *server.Upstreams
 	listening
 	interceptions interceptions
+	pinsStale     chan struct{} // wakes FollowPins
 }
 
 type (
@@ -80,8 +82,8 @@ type Host struct {
 	Claims func() *single.View
 	// ServiceOf returns the single.Claim.Service of a host's owner, or "". It may be nil.
 	ServiceOf func(host peer.Name, ownerID string) string
-	// HasService reports whether this host has a container of a service of Compose, running or not. It may be nil.
-	HasService func(service string) bool
+	// HasService reports whether this host has a container of a service of Compose, running or not, or cannot tell. It may be nil.
+	HasService func(service string) (has, unsure bool)
 	// Listing reports whether HasService still waits for an engine's first list. It may be nil.
 	Listing func() bool
 	// HealthOf returns the dns.Record.Health for an owner's records. Nil means that all are fit.
@@ -98,7 +100,7 @@ type Stack interface {
 func Open(ctx context.Context, host Host) (*Loop, error) {
 	self := host.Mesh.View.Load().Self
 	core := dns.New(dns.Config{Name: host.Name, Incarnation: self.Incarnation, Domain: host.Cfg.Domain, Rand: coreloop.NewRand(), Restoring: true})
-	l := &Loop{Host: host, index: core.Index()}
+	l := &Loop{Host: host, index: core.Index(), pinsStale: make(chan struct{}, 1)}
 	l.begin(func() bool { return core.Complete() && l.claimsComplete() })
 	l.loadBar()
 	step := func(now time.Time, in dns.Input) effects {
@@ -114,6 +116,9 @@ func Open(ctx context.Context, host Host) (*Loop, error) {
 			host.Mesh.Removed(fx.Dismissed)
 		}
 		l.review(now)
+		if fx.Publish != nil {
+			queue.Wake(l.pinsStale)
+		}
 		return effects{Publish: fx.Publish, Send: fx.Send, Reply: fx.Reply}
 	}
 	l.loop = coreloop.New(driver{
@@ -146,6 +151,7 @@ func (l *Loop) Known() bool { return l.start.known.Load() }
 
 // look returns inputs for changes of the reachable peers and of the paths to them.
 func (l *Loop) look() (all []dns.Input) {
+	queue.Wake(l.pinsStale) // the claims to single services may have changed
 	if now := l.Mesh.Carried(); !maps.Equal(now, l.carried) {
 		l.carried, all = now, append(all, dns.Carried{Peers: now})
 	}

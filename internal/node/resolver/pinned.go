@@ -5,35 +5,64 @@ import (
 	"slices"
 	"strings"
 
+	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/runtime"
 )
 
-// Pinned implements names.Client. An engine knows no projects, so it would answer with every local container that has a service's name.
-func (c asker) Pinned() map[string][]netip.Addr {
-	visible := c.through(c.ports())
-	project := c.project()
-	foreign := map[string][]netip.Addr{} // by the name of their service
-	for _, id := range c.Records.IDs() {
-		other := c.Records.Container(id)
-		if _, name, composed := strings.Cut(other.ReplicaOf(), "/"); composed && other.Project() != project {
-			foreign[name] = append(foreign[name], ports.Addrs(ports.AddressesOf(c.Ports.Of(id)))...)
+// Pins returns the pins of the engines' containers. An engine knows no projects, so it would answer with every local container that has
+// a service's name.
+func (rs *Resolver) Pins() map[runtime.Identity]names.Pins {
+	askers := map[runtime.Identity]asker{}
+	services := map[string][]netip.Addr{} // the addresses of each service of Compose
+	for _, id := range rs.Records.IDs() {
+		list := rs.Ports.Of(id)
+		for _, p := range list {
+			askers[p.Namespace().ID] = asker{Resolver: rs, target: p.Namespace()}
+		}
+		if service := rs.Records.Container(id).ReplicaOf(); strings.Contains(service, "/") {
+			services[service] = append(services[service], ports.Addrs(ports.AddressesOf(list))...)
 		}
 	}
-	pinned := map[string][]netip.Addr{}
-	for name, addrs := range foreign {
-		if !slices.ContainsFunc(addrs, visible) {
+	all := map[runtime.Identity]names.Pins{}
+	for id, c := range askers {
+		all[id] = c.pins(services)
+	}
+	return all
+}
+
+// pins returns the names that must not lead the asker to one of the services, although it sees that.
+func (c asker) pins(services map[string][]netip.Addr) names.Pins {
+	list := c.ports()
+	visible := c.through(list)
+	own := strings.ToLower(c.project())
+	suffixes := []string{""}
+	for _, p := range list {
+		suffixes = append(suffixes, c.networkNames(p)...)
+	}
+	pins := names.Pins{}
+	for service, addrs := range services {
+		project, name, _ := strings.Cut(service, "/")
+		if project == own || !slices.ContainsFunc(addrs, visible) {
 			continue
 		}
-		meant, given := c.Means(name, "")
-		if given == nil || !slices.ContainsFunc(addrs, func(a netip.Addr) bool { return visible(a) && !given(a) }) {
-			continue
-		}
-		pinned[name] = nil
-		for _, r := range c.Names.Lookup(c.Cfg.Domain.Complete(meant)) {
-			if given(r.Addr) && c.Ports.Has(r.OwnerID) {
-				pinned[name] = append(pinned[name], r.Addr)
+		for _, suffix := range suffixes {
+			meant, given := c.Means(name, suffix)
+			if given != nil && slices.ContainsFunc(addrs, func(a netip.Addr) bool { return visible(a) && !given(a) }) {
+				pins[strings.TrimSuffix(name+"."+suffix, ".")] = c.localAddrs(meant, given)
 			}
 		}
 	}
-	return pinned
+	return pins
+}
+
+// localAddrs returns those addresses of a short name that are on this host and are given, in order.
+func (rs *Resolver) localAddrs(name string, given func(netip.Addr) bool) (addrs []netip.Addr) {
+	for _, r := range rs.Names.Lookup(rs.Cfg.Domain.Complete(name)) {
+		if given(r.Addr) && rs.Ports.Has(r.OwnerID) {
+			addrs = append(addrs, r.Addr)
+		}
+	}
+	slices.SortFunc(addrs, netip.Addr.Compare)
+	return addrs
 }

@@ -30,11 +30,13 @@
 // Further rules take answers and diverted connections past the namespace's own firewall; see deliver.go.
 //
 // A reader that is stalled would block all queries. Watch therefore adds rules that note the first unread query. The reader clears the note
-// with a packet of its own. If the note gets two seconds old, queries pass. An idle reader sends nothing:
+// with a packet of its own. If the note gets two seconds old, queries pass, except those for the names of Pin.
+// An idle reader sends nothing:
 //
 //	chain output { th dport 53 jump watch; ... }
 //	chain watch {
 //		meta mark 0x77650035 udp sport 0 goto read
+//		PINNED  return
 //		QUERY  1 @unread  2 != @unread  accept
 //		QUERY  1 != @unread  update @unread { 2 timeout 2s }  add @unread { 1 }
 //	}

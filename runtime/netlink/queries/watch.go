@@ -3,6 +3,8 @@ package queries
 import (
 	"errors"
 	"net/netip"
+	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -26,14 +28,34 @@ const waiting, recent = 1, 2
 
 func key(k uint32) nft.Expr { return nft.Mark(nft.R0, k) }
 
-// watchRules returns the content of watchChain.
-func watchRules() *nft.Batch {
+// asksFor matches the UDP queries for a name in lower case.
+func asksFor(name string) nft.Expr {
+	const registerSize = 16
+	var wire []byte
+	for label := range strings.SplitSeq(name+".", ".") {
+		wire = append(wire, byte(len(label)))
+		wire = append(wire, label...)
+	}
+	match := nft.Proto(unix.IPPROTO_UDP)
+	offset := uint32(8 + 12) // behind the headers of UDP and DNS
+	for part := range slices.Chunk(wire, registerSize) {
+		match = nft.Seq(match, nft.Transport(offset, uint32(len(part)), nft.R0), nft.Is(nft.R0, part...))
+		offset += registerSize
+	}
+	return match
+}
+
+// watchRules returns the content of watchChain. Queries for the pinned names never pass.
+func watchRules(pinned ...string) *nft.Batch {
 	b := table.Batch()
 	b.FlushChain(watchChain)
 	b.FlushSet(watchSet)
 	b.Rule(watchChain, marked(markOwn), nft.Proto(unix.IPPROTO_UDP), nft.Transport(0, 2, nft.R0), nft.Is(nft.R0, 0, 0), nft.Goto("read"))
 	b.Rule(watchChain, marked(markOwn), nft.Return())
 	b.Rule(watchChain, marked(markDiverted), nft.Return())
+	for _, name := range pinned {
+		b.Rule(watchChain, asksFor(name), nft.Return())
+	}
 	for _, query := range matchQueries() {
 		b.Rule(watchChain, query, key(waiting), nft.InSet(watchSet, nft.R0), key(recent), nft.NotInSet(watchSet, nft.R0), nft.Accept())
 		b.Rule(watchChain, query, key(waiting), nft.NotInSet(watchSet, nft.R0),
@@ -75,6 +97,14 @@ func (q *Queue) Rewatch() error {
 func (q *Queue) Resume() {
 	q.watched = true
 	q.sign() // that reader may have ended between a Read and its sign
+}
+
+// Pin replaces the names whose queries wait for a stalled reader instead of passing. It does nothing unless the queue is watched.
+func (q *Queue) Pin(names []string) error {
+	if !q.watched {
+		return nil
+	}
+	return nft.CommitAs(q.owner, watchRules(names...))
 }
 
 // sign tells the kernel soon that the queue is being read.
