@@ -25,7 +25,7 @@ func (n *node) openAddresses(_ context.Context, p *part) error {
 		n.log.Info("this kernel has no IPv6: containers get IPv4 addresses only")
 	}
 	self := ipam.Config{Name: n.memory.Name, Nickname: n.cfg.Nickname, Ephemeral: n.cfg.Ephemeral}
-	n.ipam = allocator.Open(n.cfg.Addresses, self, n.store, n.mesh, n.log.With("part", "ipam"))
+	n.ipam = allocator.OpenAllocator(n.cfg.Addresses, self, n.store, n.mesh, n.log.With("part", "ipam"))
 	n.ipam.OnChoose(func(last map[netip.Addr]bool) { maps.Copy(last, n.records.Kept()) })
 	p.loop(decide, "allocate addresses", n.ipam.Run)
 	p.operations, p.describe, p.metrics = n.ipam.Operations(), n.ipam.Describe, []prometheus.Collector{allocator.Metrics{Loop: n.ipam}}

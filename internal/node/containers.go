@@ -27,14 +27,14 @@ import (
 
 // openRecords loads the records of containers, and creates the clients of their engines.
 func (n *node) openRecords(context.Context, *part) (err error) {
-	n.records = records.Open(n.store)
-	n.engines, err = engines.Open(n.cfg, n.continues(), n.log)
+	n.records = records.OpenRecords(n.store)
+	n.engines, err = engines.OpenEngines(n.cfg, n.continues(), n.log)
 	return err
 }
 
 // openResidents loads the containers that run in each namespace.
 func (n *node) openResidents(_ context.Context, p *part) error {
-	n.residents = residents.Open(n.ports, n.cfg.Paths.Run, n.log)
+	n.residents = residents.OpenResidents(n.ports, n.cfg.Paths.Run, n.log)
 	p.reset = func(context.Context) error { return n.residents.Reset() }
 	return nil
 }
@@ -42,7 +42,7 @@ func (n *node) openResidents(_ context.Context, p *part) error {
 // openHealth restores the health of containers.
 func (n *node) openHealth(_ context.Context, p *part) error {
 	checks := &podman.Checks{Log: n.log}
-	n.health = health.Open(health.Config{
+	n.health = health.OpenHealth(health.HealthConfig{
 		Store: n.store, Records: n.records, Residents: n.residents, Ports: n.ports, Engines: n.engines, Checks: checks,
 	})
 	p.loop(followEngines, "follow the containers' health", n.health.Run)
@@ -52,7 +52,7 @@ func (n *node) openHealth(_ context.Context, p *part) error {
 
 // openAttach opens the ways onto networks and off them.
 func (n *node) openAttach(_ context.Context, p *part) error {
-	parts := attach.Parts{
+	parts := attach.Deps{
 		Cfg: n.cfg, Records: n.records, Ports: n.ports, Networks: n.networks, Bridge: n.bridge, Addresses: n.ipam, Subnets: n.subnets,
 		Names: n.names, Naming: n.naming, Log: n.log,
 	}
@@ -69,7 +69,7 @@ func (n *node) openAttach(_ context.Context, p *part) error {
 
 // openWithdrawals loads the interfaces that weave has taken from running containers.
 func (n *node) openWithdrawals(_ context.Context, p *part) error {
-	n.withdrawals = withdrawals.Open(withdrawals.Config{
+	n.withdrawals = withdrawals.OpenWithdrawals(withdrawals.WithdrawalsConfig{
 		Cfg: n.cfg, Store: n.store, Records: n.records, Ports: n.ports, Networks: n.networks, Engines: n.engines, Addresses: n.ipam,
 		Subnets: n.subnets, Names: n.names, Ways: n.ways, Releaser: n.releaser, Directory: n.known.Directory, Log: n.log,
 	})
@@ -88,12 +88,12 @@ func (n *node) openWithdrawals(_ context.Context, p *part) error {
 
 // openContainers serves the verbs on containers, and follows their engines.
 func (n *node) openContainers(_ context.Context, p *part) error {
-	parts := containers.Parts{
+	parts := containers.Deps{
 		Cfg: n.cfg, Engines: n.engines, Records: n.records, Ports: n.ports, Networks: n.networks, Addresses: n.ipam, Subnets: n.subnets,
 		Names: n.names, Health: n.health, Singles: n.claims, Naming: n.naming, Ways: n.ways, Releaser: n.releaser, Targets: n.targets,
 		Residents: n.residents, Withdrawals: n.withdrawals, Log: n.log.With("part", "containers"),
 	}
-	n.verbs = &containers.Verbs{Parts: parts, HasPolicy: func() bool { return n.policy.Shown.Load() != nil }, HostLines: n.exposure.Shown}
+	n.verbs = &containers.Verbs{Deps: parts, HasPolicy: func() bool { return n.policy.Shown.Load() != nil }, HostLines: n.exposure.Shown}
 	n.watcher = containers.NewWatcher(parts, map[string]containers.Driver{config.EngineDocker: n.docker}, n.docker.Delay)
 	if n.ipam != nil && !n.cfg.SharesBridge {
 		n.ipam.OnYield(n.readdress)

@@ -9,12 +9,12 @@ import (
 
 // openDiscovery opens the socket that describes the containers of all hosts.
 func (n *node) openDiscovery(_ context.Context, p *part) error {
-	d := discovery.Open(discovery.Config{
+	d := discovery.OpenDiscovery(discovery.DiscoveryConfig{
 		Shown: n.cfg.Discovery, Subnet: n.cfg.Addresses.DefaultSubnet, Dir: n.cfg.Paths.Discovery(), Table: n.known, Networks: n.catalogue.List,
 		Log: n.log.With("part", "discovery"),
-		Hosts: func(ctx context.Context) (discovery.Hosts, error) {
+		Hosts: func(ctx context.Context) (discovery.DiscoveryHosts, error) {
 			listed, err := n.policy.Listed(ctx)
-			return discovery.Hosts{Listed: listed, Silent: n.mesh.Silent(), Gone: n.mesh.View.Load().Gone, Carried: n.mesh.Carried()}, err
+			return discovery.DiscoveryHosts{Listed: listed, Silent: n.mesh.Silent(), Gone: n.mesh.View.Load().Gone, Carried: n.mesh.Carried()}, err
 		},
 	})
 	n.known.OnChange(d.Changed)

@@ -20,14 +20,14 @@ func (n *node) openHostStack(_ context.Context, p *part) error {
 	if n.bridge != nil {
 		n.hostStack = n.openKernelStack(p)
 	} else {
-		n.hostStack = hostnet.NewUser(n.presence, n.rootless, n.ports, n.ports.Sites)
+		n.hostStack = hostnet.NewUserStack(n.presence, n.rootless, n.ports, n.ports.Sites)
 	}
 	n.memberships = expose.Recall(n.store, n.hostStack, n.records, n.log)
 	return nil
 }
 
 func (n *node) openKernelStack(p *part) hostnet.Stack {
-	kernel := hostnet.NewKernel(n.bridge, runtime.MAC(n.memory.Name[:]), n.ports, n.log)
+	kernel := hostnet.NewKernelStack(n.bridge, runtime.MAC(n.memory.Name[:]), n.ports, n.log)
 	p.close = kernel.Close
 	if n.cfg.SharesBridge {
 		return kernel
@@ -42,7 +42,7 @@ func (n *node) openKernelStack(p *part) hostnet.Stack {
 
 // openExposure opens the host's memberships of networks.
 func (n *node) openExposure(_ context.Context, p *part) error {
-	n.exposure = expose.Open(expose.Config{
+	n.exposure = expose.OpenExposure(expose.ExposureConfig{
 		Addresses: n.cfg.Addresses, KeepSources: n.cfg.KeepSources,
 		OnDemand: n.cfg.Rootless, // with root, exposing opens the host's ports to containers, which is the administrator's decision
 		Store:    n.store, Records: n.records, Sequence: n.sequence, Stack: n.hostStack, Allocator: n.ipam, Subnets: n.subnets,
@@ -81,7 +81,7 @@ func (n *node) openPrograms(_ context.Context, p *part) error {
 
 // openServices opens the host's services and published ports.
 func (n *node) openServices(_ context.Context, p *part) error {
-	n.services = services.New(services.Config{
+	n.services = services.NewServices(services.ServicesConfig{
 		Port: n.cfg.Port, Domain: n.cfg.Names.Domain,
 		MixFamilies: n.cfg.Rootless, // the kernel does not translate between them
 		Store:       n.store, Stack: n.hostStack, Host: n.exposure, Locator: n.locator(), Names: n.names, Networks: n.catalogue.List,

@@ -11,14 +11,14 @@ import (
 
 // openGrants lets containers use the addresses in their labels, and keeps those from being allocated.
 func (n *node) openGrants(_ context.Context, p *part) error {
-	cfg := grants.Config{
+	cfg := grants.GrantsConfig{
 		Store: n.store, Records: n.records, Ports: n.ports, Table: n.known, Calls: n.calls, View: n.mesh.View.Load, Zones: n.zones,
 		Members: n.roster.Members, Allow: n.sequence.Allow, V6: n.cfg.Addresses.V6, Log: n.log.With("part", "grants"),
 	}
 	if n.ipam != nil {
 		cfg.Allocator = n.ipam
 	}
-	n.grants = grants.Open(cfg)
+	n.grants = grants.OpenGranter(cfg)
 	n.sequence.UseGrants(n.grants)
 	if n.ipam != nil {
 		n.ipam.OnClaim(n.grants.Refusal)

@@ -34,15 +34,15 @@ type Guest interface {
 type Parts struct {
 	Cfg         config.Config
 	Store       *store.Store
-	Addresses   *allocator.Loop  // nil if addresses are not allocated
-	Subnets     *subnets.Subnets // likewise
-	Names       *names.Loop      // nil if names are not served
+	Addresses   *allocator.Allocator // nil if addresses are not allocated
+	Subnets     *subnets.Subnets     // likewise
+	Names       *names.Server        // nil if names are not served
 	Verbs       *containers.Verbs
 	Watcher     *containers.Watcher
 	Endpoints   *endpoints.Endpoints
-	Mesh        *mesh.Loop
+	Mesh        *mesh.Mesh
 	Exposure    *expose.Exposure
-	PodPolicies *podpolicies.Loop // nil outside a cluster
+	PodPolicies *podpolicies.PodEnforcer // nil outside a cluster
 }
 
 func (n *node) openGuest(_ context.Context, p *part) error {

@@ -20,7 +20,7 @@ func (n *node) openControl(ctx context.Context, p *part) error {
 	if err := n.listenTCP(ctx); err != nil {
 		return err
 	}
-	n.mesh = &mesh.Loop{
+	n.mesh = &mesh.Mesh{
 		Mesh: peer.NewMesh(n.meshConfig()), Transport: n.transport, Store: n.store, Sessions: n.sessions, Cluster: n.cfg.KeepPasswords,
 		Log: n.log.With("part", "mesh"), In: make(chan peer.Input, 256), Events: make(chan control.Event, 256), Refused: mesh.RefusedLog{},
 		Entry: func(ctx context.Context) ([]string, bool) { return n.entry.Await(ctx) },

@@ -31,7 +31,7 @@ import (
 
 // openNames opens the name catalogue and the name server.
 func (n *node) openNames(ctx context.Context, p *part) (err error) {
-	host := names.Host{
+	host := names.ServerConfig{
 		Name: n.memory.Name, Cfg: n.cfg.Names, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Own: n.hostService(), Visible: n.mayResolve,
 		Joined:      len(n.memory.Mesh.Addresses) > 0,
 		Keeper:      n.keeper,
@@ -57,7 +57,7 @@ func (n *node) openNames(ctx context.Context, p *part) (err error) {
 	if n.presence != nil {
 		host.Stack = n.presence
 	}
-	if n.names, err = names.Open(ctx, host); err != nil {
+	if n.names, err = names.OpenServer(ctx, host); err != nil {
 		return err
 	}
 	if n.ipam != nil {
@@ -78,14 +78,14 @@ func (n *node) openNames(ctx context.Context, p *part) (err error) {
 
 // openSingles opens the claims to services that run on one host only.
 func (n *node) openSingles(_ context.Context, p *part) error {
-	n.singles = singles.Open(n.store, n.mesh, n.log.With("part", "names"))
+	n.singles = singles.OpenSingles(n.store, n.mesh, n.log.With("part", "names"))
 	p.loop(decide, "keep services single", n.singles.Run)
 	return nil
 }
 
 // openNaming opens the parts that decide which names a container has, and the roster that lists them for the policy.
 func (n *node) openNaming(_ context.Context, p *part) error {
-	n.claims = singles.NewClaims(singles.Config{
+	n.claims = singles.NewClaims(singles.ClaimsConfig{
 		Loop: n.singles, Names: n.names, Records: n.records, Residents: n.residents, Ports: n.ports, Networks: n.networks,
 		Engines: n.engines, Projects: n.known.Projects, Log: n.log,
 	})
@@ -129,7 +129,7 @@ func (n *node) stateOf(id string) string {
 
 // openResolver takes the DNS queries of containers over from the previous daemon, and serves names in each segment.
 func (n *node) openResolver(_ context.Context, p *part) error {
-	r := resolver.New(resolver.Config{
+	r := resolver.NewResolver(resolver.ResolverConfig{
 		Cfg: n.cfg.Names, Records: n.records, Ports: n.ports, Networks: n.networks, Names: n.names, Claims: n.singles.Claims,
 		Engines: []resolver.Engine{
 			{LocalNames: n.docker, Server: runtime.DockerResolver()},

@@ -17,7 +17,7 @@ import (
 // openCatalogue opens the catalogue of networks, which all hosts share, and the table of their members.
 func (n *node) openCatalogue(_ context.Context, p *part) error {
 	cfg := networks.Config{Range: n.cfg.Addresses.Range, Shared: n.cfg.Addresses.DefaultSubnet}
-	n.catalogue = networkloop.Open(cfg, n.store, n.mesh, n.sessions, n.log.With("part", "networks"))
+	n.catalogue = networkloop.OpenCatalogue(cfg, n.store, n.mesh, n.sessions, n.log.With("part", "networks"))
 	n.networks = &ports.Networks{Catalogue: n.catalogue, Ports: n.ports, Check: n.checkBypass}
 	n.catalogue.AddOccupants(n.networks.Occupants)
 	n.catalogue.AddOccupants(n.hostOccupants)

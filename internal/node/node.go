@@ -87,7 +87,7 @@ type node struct {
 	pins      link.Pins // of the data plane's sockets
 	sessions  *paths.SessionLoop
 	transport *control.Transport
-	mesh      *mesh.Loop
+	mesh      *mesh.Mesh
 	secrets   *mesh.Secrets
 	calls     *calls.Calls
 	door      *mesh.Door // nil unless this host is a newcomer
@@ -95,31 +95,31 @@ type node struct {
 	entry     *joining.Entry
 
 	records   *records.Records
-	residents *residents.Table
-	engines   engines.Set
+	residents *residents.Residents
+	engines   engines.Engines
 	ports     *ports.Ports
-	ipam      *allocator.Loop // nil if addresses are not allocated
-	catalogue *networkloop.Loop
+	ipam      *allocator.Allocator // nil if addresses are not allocated
+	catalogue *networkloop.Catalogue
 	networks  *ports.Networks
 	known     *members.Table
-	health    *health.Monitor
-	names     *names.Loop   // nil if names are not served
-	singles   *singles.Loop // likewise
+	health    *health.HealthMonitor
+	names     *names.Server    // nil if names are not served
+	singles   *singles.Singles // likewise
 	claims    *singles.Claims
 	naming    *naming.Registrar
 	clients   *clientloop.Catalogue
 	subnets   *subnets.Subnets // nil if addresses are not allocated
 	roster    *attach.Roster
-	pods      *podpolicies.Loop // nil unless Kubernetes network policies are enforced
-	policy    *policies.Loop
+	pods      *podpolicies.PodEnforcer // nil unless Kubernetes network policies are enforced
+	policy    *policies.Enforcer
 	judge     policies.Judge
-	grants    *grants.Keeper
+	grants    *grants.Granter
 
 	sequence    *attach.Sequence
 	ways        *attach.Ways
 	releaser    *attach.Releaser
 	targets     *targets.Finder
-	withdrawals *withdrawals.List
+	withdrawals *withdrawals.Withdrawals
 	docker      *docker.Part
 	hostStack   hostnet.Stack
 	memberships expose.Saved // for the exposure
@@ -251,14 +251,14 @@ func RunWith(ctx context.Context, cfg config.Config, guest Guest) error {
 		return err
 	}
 	n.found = nil
-	mesh.Begin(n.store, n.cfg)
+	mesh.BeginRun(n.store, n.cfg)
 	if err := n.run(ctx); err != nil {
 		return err
 	}
 	if !n.dismantled() {
 		n.sessions.Resign()
 	}
-	mesh.End(n.store)
+	mesh.EndRun(n.store)
 	if n.restoring.Load() {
 		return errRestored
 	}

@@ -30,7 +30,7 @@ func Reset(ctx context.Context, stateDir, runDir string, rootless bool) error {
 	var kept error // a container that refuses must not keep the user from a reset
 	if rootless {
 		kept = removeTaps(ctx, state)
-	} else if err := resetHost(links.NamesOf(stateDir), config.Paths{Run: runDir}); err != nil {
+	} else if err := resetHost(links.InterfacesOf(stateDir), config.Paths{Run: runDir}); err != nil {
 		return err
 	}
 	if err := errors.Join(store.Remove(state), left.ForgetResidents(runDir)); err != nil {
@@ -42,7 +42,7 @@ func Reset(ctx context.Context, stateDir, runDir string, rootless bool) error {
 	return kept
 }
 
-func resetHost(names links.Names, paths config.Paths) error {
+func resetHost(names links.Interfaces, paths config.Paths) error {
 	h, err := netlink.Open(netlink.Config{Bridge: names.Bridge, Uplink: names.Tap, Tunnels: paths.Tunnels(), Segments: paths.Segments()}, nil)
 	if err != nil {
 		return err

@@ -16,7 +16,7 @@ import (
 
 // openPolicy restores the saved policy and enforces it.
 func (n *node) openPolicy(_ context.Context, p *part) error {
-	n.policy = policies.Open(policies.Host{
+	n.policy = policies.OpenEnforcer(policies.Config{
 		Name: n.memory.Name, Store: n.store, Mesh: n.mesh, Bridge: n.bridge, Data: n.dp, Ends: n.roster, Table: n.known,
 		Clients: n.policyClients, Hosts: n.hosts, Choose: n.chooser(), Policed: n.residents.SetPoliced, Remember: len(n.cfg.Discovery) > 0,
 	}, n.log.With("part", "policy"))
@@ -63,7 +63,7 @@ func (n *node) onChange(f func(ownerIDs ...string)) {
 
 // openPods opens the enforcement of Kubernetes network policies.
 func (n *node) openPods(_ context.Context, p *part) (err error) {
-	if n.pods, err = podpolicies.Open(n.bridge, n.cfg.Pods.API, n.cfg.Pods.Node, n.log.With("part", "network policies")); err != nil {
+	if n.pods, err = podpolicies.OpenPods(n.bridge, n.cfg.Pods.API, n.cfg.Pods.Node, n.log.With("part", "network policies")); err != nil {
 		return err
 	}
 	n.bridge.ExpectPodPolicies()
@@ -74,7 +74,7 @@ func (n *node) openPods(_ context.Context, p *part) (err error) {
 		n.pods.Restore(pod)
 	}
 	p.loop(decide, "follow Kubernetes network policies", n.pods.Run)
-	p.operations, p.describe, p.metrics = n.pods.Operations(), n.pods.Describe, []prometheus.Collector{podpolicies.Metrics{Loop: n.pods}}
+	p.operations, p.describe, p.metrics = n.pods.Operations(), n.pods.Describe, []prometheus.Collector{podpolicies.PodMetrics{Loop: n.pods}}
 	return nil
 }
 

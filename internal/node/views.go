@@ -45,14 +45,14 @@ func (n *node) describeAlone(ctx context.Context, scope api.Scope) *api.Descript
 // openStatus opens the status, the report and the metrics of health.
 func (n *node) openStatus(_ context.Context, p *part) error {
 	all := status.AllHosts{Calls: n.calls, Members: n.hosts}
-	p.operations = append(status.Operations(n.describeAlone), api.GetParts.By(all.Parts))
-	p.metrics = []prometheus.Collector{status.Health(n.describeAlone)}
+	p.operations = append(status.StatusOperations(n.describeAlone), api.GetParts.By(all.Parts))
+	p.metrics = []prometheus.Collector{status.HealthMetrics(n.describeAlone)}
 	return nil
 }
 
 // openSurvey lets this host survey the network, and answer the surveys of others.
 func (n *node) openSurvey(_ context.Context, p *part) error {
-	host := survey.Host{
+	host := survey.SurveyConfig{
 		Calls: n.calls, View: n.mesh.View.Load, Count: n.count, Members: n.rangeOwners, Announced: n.announced,
 		Describe:  func(ctx context.Context) api.Host { return n.describe(ctx, api.WithContainers).Host() },
 		Catalogue: n.surveyCatalogue,
@@ -61,7 +61,7 @@ func (n *node) openSurvey(_ context.Context, p *part) error {
 	if n.bridge != nil {
 		host.Meter = n.bridge.Meter
 	}
-	n.survey = survey.New(host)
+	n.survey = survey.NewSurvey(host)
 	n.mesh.WatchView(n.survey.ViewChanged)
 	n.onChange(func(...string) { n.survey.Changed() })
 	p.loop(answer, "note lost hosts", n.survey.Run)

@@ -16,12 +16,12 @@ import (
 )
 
 // Allocate implements api.AllocateAddress.
-func (l *Loop) Allocate(ctx context.Context, id string, subnet netip.Prefix) (netip.Prefix, error) {
+func (l *Allocator) Allocate(ctx context.Context, id string, subnet netip.Prefix) (netip.Prefix, error) {
 	return l.AllocateFor(ctx, id, subnet, false)
 }
 
 // AllocateFor is like Allocate. If container is set, the address is released when the container ends.
-func (l *Loop) AllocateFor(ctx context.Context, id string, subnet netip.Prefix, container bool) (netip.Prefix, error) {
+func (l *Allocator) AllocateFor(ctx context.Context, id string, subnet netip.Prefix, container bool) (netip.Prefix, error) {
 	if !subnet.IsValid() {
 		subnet = l.Cfg.DefaultSubnet
 	}
@@ -43,25 +43,25 @@ func (l *Loop) AllocateFor(ctx context.Context, id string, subnet netip.Prefix, 
 }
 
 // Claim implements api.ClaimAddress. It takes over a found address, which the caller may have put on an interface itself.
-func (l *Loop) Claim(ctx context.Context, id string, cidr netip.Prefix, assume bool) error {
+func (l *Allocator) Claim(ctx context.Context, id string, cidr netip.Prefix, assume bool) error {
 	_, err := l.claim(ctx, ipam.Claim{OwnerID: id, CIDR: cidr, Assume: assume, From: l.found.holder(cidr.Addr())})
 	return err
 }
 
 // ClaimFor is like Claim, but fails for a found address. If container is set, the address is released when the container ends.
-func (l *Loop) ClaimFor(ctx context.Context, id string, cidr netip.Prefix, assume, container bool) error {
+func (l *Allocator) ClaimFor(ctx context.Context, id string, cidr netip.Prefix, assume, container bool) error {
 	_, err := l.claim(ctx, ipam.Claim{OwnerID: id, CIDR: cidr, Container: container, Assume: assume})
 	return err
 }
 
 // ClaimSpare is like ClaimFor, for a holder that would take another address as well. See ipam.Claim.Spare.
-func (l *Loop) ClaimSpare(ctx context.Context, id string, cidr netip.Prefix) error {
+func (l *Allocator) ClaimSpare(ctx context.Context, id string, cidr netip.Prefix) error {
 	_, err := l.claim(ctx, ipam.Claim{OwnerID: id, CIDR: cidr, Spare: true})
 	return err
 }
 
-// RefreshKept tells the core if the addresses from OnChoose have changed. It does nothing on a nil Loop.
-func (l *Loop) RefreshKept(ctx context.Context) {
+// RefreshKept tells the core if the addresses from OnChoose have changed. It does nothing on a nil Allocator.
+func (l *Allocator) RefreshKept(ctx context.Context) {
 	if l == nil {
 		return
 	}
@@ -73,7 +73,7 @@ func (l *Loop) RefreshKept(ctx context.Context) {
 }
 
 // claim completes a claim and submits it. It returns the local holder if the address is taken.
-func (l *Loop) claim(ctx context.Context, in ipam.Claim) (holder string, err error) {
+func (l *Allocator) claim(ctx context.Context, in ipam.Claim) (holder string, err error) {
 	if l.Cfg.Range.Contains(in.CIDR.Addr()) {
 		if err := l.refuseOnClone(ctx, in.OwnerID, func(a netip.Addr) bool { return a == in.CIDR.Addr() }); err != nil {
 			return "", err
@@ -90,7 +90,7 @@ func (l *Loop) claim(ctx context.Context, in ipam.Claim) (holder string, err err
 }
 
 // refuseReserved returns the refusal of a subscriber to OnClaim. It spares tickets, and the addresses that are in use already.
-func (l *Loop) refuseReserved(ctx context.Context, in ipam.Claim) error {
+func (l *Allocator) refuseReserved(ctx context.Context, in ipam.Claim) error {
 	if in.Assume || (ipam.Holding{OwnerID: in.OwnerID, CIDR: in.CIDR}).Address() != in.CIDR {
 		return nil
 	}
@@ -108,29 +108,29 @@ func (l *Loop) refuseReserved(ctx context.Context, in ipam.Claim) error {
 }
 
 // Acquire makes this host the owner of a free address in p, without allocating it.
-func (l *Loop) Acquire(ctx context.Context, p netip.Prefix) error {
+func (l *Allocator) Acquire(ctx context.Context, p netip.Prefix) error {
 	_, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Acquire{ID: req, Prefix: p} })
 	return err
 }
 
 // Stock is like Acquire for the address first. Its owner also grants what it has free in more.
-func (l *Loop) Stock(ctx context.Context, first netip.Addr, more []netip.Prefix) error {
+func (l *Allocator) Stock(ctx context.Context, first netip.Addr, more []netip.Prefix) error {
 	_, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Stock{ID: req, First: first, More: more} })
 	return err
 }
 
 // Confirm has the borrowed addresses judged again, and waits for all reachable judges. View().Revoked is then current.
-func (l *Loop) Confirm(ctx context.Context) error {
+func (l *Allocator) Confirm(ctx context.Context) error {
 	_, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Confirm{ID: req} })
 	return err
 }
 
 // Revoked returns a channel for one reader. It is signalled after a view with revoked addresses is published.
-func (l *Loop) Revoked() <-chan struct{} { return l.revoked }
+func (l *Allocator) Revoked() <-chan struct{} { return l.revoked }
 
 // refuseOnClone returns an error if this host is a clone of another, because its space belongs to the original. It allows a holder to
 // request an address that it already has.
-func (l *Loop) refuseOnClone(ctx context.Context, id string, wanted func(netip.Addr) bool) error {
+func (l *Allocator) refuseOnClone(ctx context.Context, id string, wanted func(netip.Addr) bool) error {
 	v := l.mesh.View.Load()
 	if v.CloneOf == "" {
 		return nil
@@ -143,13 +143,13 @@ func (l *Loop) refuseOnClone(ctx context.Context, id string, wanted func(netip.A
 }
 
 // Lookup implements api.LookupAddresses.
-func (l *Loop) Lookup(ctx context.Context, id string, subnet netip.Prefix) ([]netip.Prefix, error) {
+func (l *Allocator) Lookup(ctx context.Context, id string, subnet netip.Prefix) ([]netip.Prefix, error) {
 	r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Lookup{ID: req, OwnerID: id, Subnet: subnet} })
 	return r.CIDRs, err
 }
 
 // Free implements api.FreeAddress.
-func (l *Loop) Free(ctx context.Context, id string, addr netip.Addr) error {
+func (l *Allocator) Free(ctx context.Context, id string, addr netip.Addr) error {
 	if id == api.Anonymous && addr.IsValid() {
 		id = addr.String()
 	}
@@ -159,7 +159,7 @@ func (l *Loop) Free(ctx context.Context, id string, addr netip.Addr) error {
 }
 
 // Owned implements api.ListAddresses.
-func (l *Loop) Owned(ctx context.Context) ([]api.OwnedAddresses, error) {
+func (l *Allocator) Owned(ctx context.Context) ([]api.OwnedAddresses, error) {
 	all, err := l.Holdings(ctx)
 	slices.SortStableFunc(all, func(a, b ipam.Holding) int { return cmp.Compare(a.OwnerID, b.OwnerID) })
 	var out []api.OwnedAddresses
@@ -174,19 +174,19 @@ func (l *Loop) Owned(ctx context.Context) ([]api.OwnedAddresses, error) {
 }
 
 // Holdings returns all addresses in use on this host.
-func (l *Loop) Holdings(ctx context.Context) ([]ipam.Holding, error) {
+func (l *Allocator) Holdings(ctx context.Context) ([]ipam.Holding, error) {
 	r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.List{ID: req} })
 	return r.Holdings, err
 }
 
 // Prime implements api.Prime.
-func (l *Loop) Prime(ctx context.Context) error {
+func (l *Allocator) Prime(ctx context.Context) error {
 	_, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Prime{ID: req} })
 	return err
 }
 
 // removePeer implements api.RemovePeer.
-func (l *Loop) removePeer(ctx context.Context, q api.PeerRef) (api.Takeover, error) {
+func (l *Allocator) removePeer(ctx context.Context, q api.PeerRef) (api.Takeover, error) {
 	r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Remove{ID: req, Peer: q.Peer} })
 	if err != nil {
 		return api.Takeover{}, err
@@ -202,10 +202,12 @@ func (l *Loop) removePeer(ctx context.Context, q api.PeerRef) (api.Takeover, err
 }
 
 // OnRemove subscribes to the removal of peers, which f gets by name or nickname. It must be called before Run.
-func (l *Loop) OnRemove(f func(ctx context.Context, peer string)) { l.onRemove = append(l.onRemove, f) }
+func (l *Allocator) OnRemove(f func(ctx context.Context, peer string)) {
+	l.onRemove = append(l.onRemove, f)
+}
 
 // handOver implements api.HandOver.
-func (l *Loop) handOver(ctx context.Context, _ api.None) error {
+func (l *Allocator) handOver(ctx context.Context, _ api.None) error {
 	if l.mesh.View.Load().CloneOf != "" {
 		return nil // a clone's space belongs to the original
 	}
@@ -214,13 +216,13 @@ func (l *Loop) handOver(ctx context.Context, _ api.None) error {
 }
 
 // repair implements api.RepairSpace.
-func (l *Loop) repair(ctx context.Context) (string, error) {
+func (l *Allocator) repair(ctx context.Context) (string, error) {
 	r, err := l.ask(ctx, func(req ipam.ReqID) ipam.Input { return ipam.Repair{ID: req} })
 	return r.Text, err
 }
 
 // Waiting implements api.GetWaiting.
-func (l *Loop) Waiting() []string {
+func (l *Allocator) Waiting() []string {
 	var out []string
 	for _, p := range l.View().Pending {
 		if p.Reason != "" && !slices.Contains(out, p.Reason) {
@@ -231,7 +233,7 @@ func (l *Loop) Waiting() []string {
 }
 
 // Yields releases an address if a container on another host has had it longer, and reports whether it did.
-func (l *Loop) Yields(ctx context.Context, ownerID string, cidr netip.Prefix) bool {
+func (l *Allocator) Yields(ctx context.Context, ownerID string, cidr netip.Prefix) bool {
 	shared := func(s ipam.SharedView) bool { return s.Yields && s.OwnerID == ownerID && s.CIDR.Addr() == cidr.Addr() }
 	if !slices.ContainsFunc(slices.Concat(l.View().Shared, l.View().Revoked), shared) {
 		return false
@@ -243,16 +245,16 @@ func (l *Loop) Yields(ctx context.Context, ownerID string, cidr netip.Prefix) bo
 }
 
 // Reasons returns why a holder is waiting for an address.
-func (l *Loop) Reasons(ownerID string) []string { return l.View().Reasons(ownerID) }
+func (l *Allocator) Reasons(ownerID string) []string { return l.View().Reasons(ownerID) }
 
 // Owner reports whether this host owns an address of the range, and whether its owner is unreachable.
-func (l *Loop) Owner(a netip.Addr) (self, away bool) {
+func (l *Allocator) Owner(a netip.Addr) (self, away bool) {
 	s, known := l.View().SegmentAt(a)
 	return known && s.Owner == l.self, known && !s.Reachable
 }
 
-// HasSpace reports whether a peer owns a part of the range. It does not after its reset or removal. A nil Loop reports false.
-func (l *Loop) HasSpace(n peer.Name) bool {
+// HasSpace reports whether a peer owns a part of the range. It does not after its reset or removal. A nil Allocator reports false.
+func (l *Allocator) HasSpace(n peer.Name) bool {
 	return l != nil && slices.ContainsFunc(l.View().Segments, func(s ipam.SegmentView) bool { return s.Owner == n })
 }
 
@@ -260,7 +262,7 @@ func (l *Loop) HasSpace(n peer.Name) bool {
 const shortageTimeout = time.Second
 
 // Shortage explains why no address can be allocated now. It returns "" if it knows no reason.
-func (l *Loop) Shortage(ctx context.Context) string {
+func (l *Allocator) Shortage(ctx context.Context) string {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	shared := make(chan error, 1)
@@ -281,7 +283,7 @@ func (l *Loop) Shortage(ctx context.Context) string {
 }
 
 // Yield takes the ring of a network with some hosts. See ipam.Yield.
-func (l *Loop) Yield(ctx context.Context, ring ipam.Delta, hosts []peer.Name) error {
+func (l *Allocator) Yield(ctx context.Context, ring ipam.Delta, hosts []peer.Name) error {
 	_, err := l.ask(ctx, func(id ipam.ReqID) ipam.Input { return ipam.Yield{ID: id, Ring: ring, Hosts: hosts} })
 	return err
 }

@@ -1,6 +1,6 @@
 // Package allocator allocates addresses on this host.
 //
-// Loop owns the ipam.Core, which divides the range with the other hosts. Concurrent requests share one write to the state file, and no
+// Allocator owns the ipam.Core, which divides the range with the other hosts. Concurrent requests share one write to the state file, and no
 // caller gets an address before that write.
 //
 // # How an address is found

@@ -64,9 +64,9 @@ func TestWaitRedialsMissingTargets(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &mesh.Loop{In: make(chan peer.Input, 256)}
+	m := &mesh.Mesh{In: make(chan peer.Input, 256)}
 	m.View.Store(viewOf("h2"))
-	l := Open(cfg, ipam.Config{Name: peer.Name{2, 1}}, st, m, slog.New(slog.DiscardHandler))
+	l := OpenAllocator(cfg, ipam.Config{Name: peer.Name{2, 1}}, st, m, slog.New(slog.DiscardHandler))
 	redials := func(in ipam.Input) (n int) {
 		l.Feed(in)
 		l.Feed(ipam.Tick{})

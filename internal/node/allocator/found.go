@@ -53,7 +53,7 @@ func (f *foundAddresses) report() []api.Unrecorded {
 }
 
 // Refresh brings the found addresses up to date before an address is given out.
-func (l *Loop) Refresh(ctx context.Context) {
+func (l *Allocator) Refresh(ctx context.Context) {
 	for _, f := range l.onRefresh {
 		f(ctx)
 	}
@@ -61,7 +61,7 @@ func (l *Loop) Refresh(ctx context.Context) {
 
 // KeepFound holds the listed addresses for their ports, and frees those of the last list. It returns why an address could not be held;
 // that it has another holder here is no failure. Calls must not overlap.
-func (l *Loop) KeepFound(ctx context.Context, list []Found) (failed map[Found]error) {
+func (l *Allocator) KeepFound(ctx context.Context, list []Found) (failed map[Found]error) {
 	for _, f := range l.found.list() {
 		if !slices.Contains(list, f) {
 			l.GiveBack(ctx, f.ownerID(), []netip.Prefix{f.Address})
@@ -83,10 +83,10 @@ func (l *Loop) KeepFound(ctx context.Context, list []Found) (failed map[Found]er
 }
 
 // ShowUnrecorded sets the list for Report.
-func (l *Loop) ShowUnrecorded(list []api.Unrecorded) { l.found.shown.Store(&list) }
+func (l *Allocator) ShowUnrecorded(list []api.Unrecorded) { l.found.shown.Store(&list) }
 
-// Inherit gives a holder the addresses that were found behind its port and that satisfy its places. It does nothing on a nil Loop.
-func (l *Loop) Inherit(ctx context.Context, port, ownerID string, places records.Places) {
+// Inherit gives a holder the addresses that were found behind its port and that satisfy its places. It does nothing on a nil Allocator.
+func (l *Allocator) Inherit(ctx context.Context, port, ownerID string, places records.Places) {
 	if l == nil {
 		return
 	}
@@ -102,7 +102,7 @@ func (l *Loop) Inherit(ctx context.Context, port, ownerID string, places records
 }
 
 // satisfies reports whether FillOne could choose a for p.
-func (l *Loop) satisfies(a netip.Addr, p records.Place) bool {
+func (l *Allocator) satisfies(a netip.Addr, p records.Place) bool {
 	switch {
 	case p.Got.IsValid():
 		return a == p.Got.Addr()

@@ -19,13 +19,13 @@ import (
 )
 
 // newIPAMLoop runs an allocator alone, on a real state file.
-func newIPAMLoop(tb testing.TB) *Loop {
+func newIPAMLoop(tb testing.TB) *Allocator {
 	tb.Helper()
 	l, _ := newStoredLoop(tb)
 	return l
 }
 
-func newStoredLoop(tb testing.TB, prepare ...func(*Loop)) (*Loop, *store.Store) {
+func newStoredLoop(tb testing.TB, prepare ...func(*Allocator)) (*Allocator, *store.Store) {
 	tb.Helper()
 	st, err := store.Open(filepath.Join(tb.TempDir(), "weave.db"))
 	if err != nil {
@@ -35,9 +35,9 @@ func newStoredLoop(tb testing.TB, prepare ...func(*Loop)) (*Loop, *store.Store) 
 	if err != nil {
 		tb.Fatal(err)
 	}
-	mesh := &mesh.Loop{In: make(chan peer.Input, 256)}
+	mesh := &mesh.Mesh{In: make(chan peer.Input, 256)}
 	mesh.View.Store(&peer.View{Self: peer.PeerView{}})
-	l := Open(cfg, ipam.Config{Name: peer.Name{2, 1}}, st, mesh, slog.New(slog.DiscardHandler))
+	l := OpenAllocator(cfg, ipam.Config{Name: peer.Name{2, 1}}, st, mesh, slog.New(slog.DiscardHandler))
 	for _, f := range prepare {
 		f(l)
 	}

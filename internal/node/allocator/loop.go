@@ -24,19 +24,19 @@ import (
 
 const ipamPrefix = "ipam/" // prefix of the keys in the state file
 
-// Loop owns the ipam.Core. Concurrent requests share one write to the state file.
-type Loop struct {
+// Allocator owns the ipam.Core. Concurrent requests share one write to the state file.
+type Allocator struct {
 	*loop
 	core     *ipam.Core
 	Cfg      config.AddressConfig
-	mesh     *mesh.Loop
+	mesh     *mesh.Mesh
 	log      *slog.Logger
 	self     peer.Name
 	revoked  chan struct{}
 	reported ipam.Reachable
 	last     *ipam.View // see noteGone
 
-	Warnings []string // for launch; set by Open
+	Warnings []string // for launch; set by OpenAllocator
 
 	listeners
 	onRemove   []func(context.Context, string)
@@ -55,15 +55,15 @@ type (
 	effects = coreloop.Effects[ipam.View, reply]
 )
 
-// Open creates the allocator for the peer named in self and restores its saved state.
-func Open(cfg config.AddressConfig, self ipam.Config, st *store.Store, m *mesh.Loop, log *slog.Logger) *Loop {
+// OpenAllocator creates the allocator for the peer named in self and restores its saved state.
+func OpenAllocator(cfg config.AddressConfig, self ipam.Config, st *store.Store, m *mesh.Mesh, log *slog.Logger) *Allocator {
 	self.Range, self.Init, self.ReclaimAfter, self.Rand = cfg.Range, cfg.Init, cfg.ReclaimAfter, coreloop.NewRand()
 	for _, s := range st.List(ipamPrefix) {
 		if err := self.Saved.Restore(strings.TrimPrefix(s.Key, ipamPrefix), s.Value); err != nil {
 			log.Warn("cannot read part of the saved address allocations; ignoring it", "err", err)
 		}
 	}
-	l := &Loop{core: ipam.New(self), Cfg: cfg, mesh: m, log: log, self: self.Name, revoked: make(chan struct{}, 1)}
+	l := &Allocator{core: ipam.New(self), Cfg: cfg, mesh: m, log: log, self: self.Name, revoked: make(chan struct{}, 1)}
 	l.loop = coreloop.New(driver{
 		Step: l.step, Deadline: l.core.Deadline, Look: l.look, Tick: ipam.Tick{}, Refuse: refuse,
 		Message: func(from peer.Name, data []byte) ipam.Input { return ipam.Message{From: from, Data: data} },
@@ -78,7 +78,7 @@ func Open(cfg config.AddressConfig, self ipam.Config, st *store.Store, m *mesh.L
 }
 
 // Run runs the loop until ctx ends.
-func (l *Loop) Run(ctx context.Context) error {
+func (l *Allocator) Run(ctx context.Context) error {
 	defer l.background.Wait()
 	if l.pods.follow != nil {
 		l.background.Go(func() { l.followPods(ctx) })
@@ -86,7 +86,7 @@ func (l *Loop) Run(ctx context.Context) error {
 	return l.loop.Run(ctx)
 }
 
-func (l *Loop) step(now time.Time, in ipam.Input) effects {
+func (l *Allocator) step(now time.Time, in ipam.Input) effects {
 	fx := l.core.Step(now, in)
 	out := effects{Publish: fx.Publish, Send: fx.Send}
 	for _, s := range fx.Save {
@@ -117,7 +117,7 @@ func (l *Loop) step(now time.Time, in ipam.Input) effects {
 
 // noteGone tells the mesh of the owners that have been removed since the last view. So it also learns of those that went while this host
 // was down.
-func (l *Loop) noteGone(v *ipam.View) {
+func (l *Allocator) noteGone(v *ipam.View) {
 	last := l.last
 	l.last = v
 	for m := range v.Gone {
@@ -149,7 +149,7 @@ func (e unsavedError) Error() string   { return e.cause.Error() }
 func (e unsavedError) Unwrap() []error { return []error{api.Invalid(e.Error()), e.cause} }
 
 // look returns a Reachable input if it differs from the last.
-func (l *Loop) look() []ipam.Input {
+func (l *Allocator) look() []ipam.Input {
 	v := l.mesh.Whole()
 	count, missing := electors(v)
 	now := ipam.Reachable{Peers: make(map[peer.Name]string, len(v.Peers)), Electors: count, Gone: v.Gone}
@@ -173,7 +173,7 @@ func (l *Loop) look() []ipam.Input {
 }
 
 // ask sends a request to the core and waits for the reply. If ctx ends first, it cancels the request.
-func (l *Loop) ask(ctx context.Context, input func(id ipam.ReqID) ipam.Input) (ipam.Reply, error) {
+func (l *Allocator) ask(ctx context.Context, input func(id ipam.ReqID) ipam.Input) (ipam.Reply, error) {
 	r, err := l.Ask(ctx, func(id uint64) ipam.Input { return input(ipam.ReqID(id)) })
 	if err == nil {
 		err = r.failure(ctx)
@@ -214,12 +214,12 @@ type podAddresses struct {
 // AvoidPods keeps the addresses of a cluster's pods from being allocated. Pods can outlive the state file, and then their addresses have no
 // holding. follow must report all addresses after each change, until ctx ends. If wait is set, nothing is allocated before the first
 // report. AvoidPods must be called before Run.
-func (l *Loop) AvoidPods(follow func(ctx context.Context, report func([]netip.Addr)), wait bool) {
+func (l *Allocator) AvoidPods(follow func(ctx context.Context, report func([]netip.Addr)), wait bool) {
 	l.pods = podAddresses{follow, wait, make(chan struct{})}
 }
 
 // followPods passes the reports to the core until ctx ends.
-func (l *Loop) followPods(ctx context.Context) {
+func (l *Allocator) followPods(ctx context.Context) {
 	known := sync.OnceFunc(func() { close(l.pods.known) })
 	l.pods.follow(ctx, func(list []netip.Addr) {
 		if l.Send(ctx, ipam.Avoid{Addrs: list}) == nil {
@@ -229,7 +229,7 @@ func (l *Loop) followPods(ctx context.Context) {
 }
 
 // awaitPods waits for the first report, if AvoidPods asked for that.
-func (l *Loop) awaitPods(ctx context.Context) error {
+func (l *Allocator) awaitPods(ctx context.Context) error {
 	if !l.pods.wait {
 		return nil
 	}

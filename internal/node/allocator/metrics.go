@@ -18,7 +18,7 @@ var (
 )
 
 // Metrics exports the allocator's view to Prometheus.
-type Metrics struct{ Loop *Loop }
+type Metrics struct{ Loop *Allocator }
 
 // Describe implements prometheus.Collector.
 func (m Metrics) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByCollect(m, ch) }

@@ -16,8 +16,8 @@ type transit struct {
 
 // Obtain calls take, which gets addresses. The caller must call done once an interface or a client has them, or none will. If Flush
 // was called during take, Obtain calls free and begins again. After an error the caller must free what take has left.
-// On a nil Loop, Obtain only calls take.
-func (l *Loop) Obtain(ctx context.Context, take, free func(context.Context) error) (done func(), err error) {
+// On a nil Allocator, Obtain only calls take.
+func (l *Allocator) Obtain(ctx context.Context, take, free func(context.Context) error) (done func(), err error) {
 	if l == nil {
 		return func() {}, take(ctx)
 	}
@@ -37,7 +37,7 @@ func (l *Loop) Obtain(ctx context.Context, take, free func(context.Context) erro
 
 // Flush returns once each address that Obtain has taken so far is in use, or never will be. It does not wait for a caller that
 // still lacks an address.
-func (l *Loop) Flush(ctx context.Context) error {
+func (l *Allocator) Flush(ctx context.Context) error {
 	for _, done := range l.transit.flush() {
 		select {
 		case <-done:

@@ -11,7 +11,7 @@ import (
 // Flush waits for a caller that has its addresses, and not for one that is still taking them. That one begins again.
 func TestFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &Loop{}
+		l := &Allocator{}
 		nothing := func(context.Context) error { return nil }
 		done, err := l.Obtain(t.Context(), nothing, nothing)
 		if err != nil {

@@ -10,7 +10,7 @@ import (
 )
 
 // Operations returns the allocator's operations.
-func (l *Loop) Operations() []api.Handler {
+func (l *Allocator) Operations() []api.Handler {
 	return []api.Handler{
 		api.AllocateAddress.By(func(ctx context.Context, q api.Holding) (netip.Prefix, error) { return l.Allocate(ctx, q.ID, q.Prefix) }),
 		api.LookupAddresses.By(func(ctx context.Context, q api.Holding) ([]netip.Prefix, error) { return l.Lookup(ctx, q.ID, q.Prefix) }),
@@ -32,7 +32,7 @@ func (l *Loop) Operations() []api.Handler {
 }
 
 // Describe adds the range and its problems to the host's description.
-func (l *Loop) Describe(_ context.Context, d *api.Description) {
+func (l *Allocator) Describe(_ context.Context, d *api.Description) {
 	d.AddSpace(l.Report())
 	d.Subnets = []string{l.Cfg.Range.String()}
 	if l.Cfg.V6.IsValid() {
@@ -41,7 +41,7 @@ func (l *Loop) Describe(_ context.Context, d *api.Description) {
 }
 
 // Report returns the allocator's part of status and report.
-func (l *Loop) Report() *api.IPAM {
+func (l *Allocator) Report() *api.IPAM {
 	v := l.View()
 	out := &api.IPAM{
 		Range: l.Cfg.Range.String(), RangeNumIPs: 1 << (32 - l.Cfg.Range.Bits()), DefaultSubnet: l.Cfg.DefaultSubnet.String(),

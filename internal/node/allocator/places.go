@@ -11,10 +11,10 @@ import (
 	"weave.example/weave/ipam"
 )
 
-// The methods below accept a nil Loop, which means that allocation is off. Chosen addresses are then granted without any check.
+// The methods below accept a nil Allocator, which means that allocation is off. Chosen addresses are then granted without any check.
 
 // Fill gets an address for each place. It returns the addresses that the holder did not have before.
-func (l *Loop) Fill(ctx context.Context, ownerID string, places records.Places) (fresh []netip.Prefix, err error) {
+func (l *Allocator) Fill(ctx context.Context, ownerID string, places records.Places) (fresh []netip.Prefix, err error) {
 	var had []netip.Prefix
 	if l != nil {
 		if had, err = l.Lookup(ctx, ownerID, netip.Prefix{}); err != nil {
@@ -35,7 +35,7 @@ func (l *Loop) Fill(ctx context.Context, ownerID string, places records.Places) 
 }
 
 // FillOne gets the address for one place. It prefers the address that the place had before.
-func (l *Loop) FillOne(ctx context.Context, ownerID string, p records.Place) (netip.Prefix, error) {
+func (l *Allocator) FillOne(ctx context.Context, ownerID string, p records.Place) (netip.Prefix, error) {
 	switch {
 	case l == nil && p.Got.IsValid():
 		return p.Got, nil
@@ -52,7 +52,7 @@ func (l *Loop) FillOne(ctx context.Context, ownerID string, p records.Place) (ne
 }
 
 // claimChosen claims an address that the user chose. If the address is taken, it releases vanished namespaces and retries.
-func (l *Loop) claimChosen(ctx context.Context, ownerID string, p netip.Prefix) error {
+func (l *Allocator) claimChosen(ctx context.Context, ownerID string, p netip.Prefix) error {
 	holder, err := l.claim(ctx, ipam.Claim{OwnerID: ownerID, CIDR: p, Container: true})
 	if holder == "" {
 		return err
@@ -64,7 +64,7 @@ func (l *Loop) claimChosen(ctx context.Context, ownerID string, p netip.Prefix) 
 }
 
 // claimAgain claims a container's previous address. If that was allocated and has been taken since, it allocates another.
-func (l *Loop) claimAgain(ctx context.Context, ownerID string, p records.Place) (netip.Prefix, error) {
+func (l *Allocator) claimAgain(ctx context.Context, ownerID string, p records.Place) (netip.Prefix, error) {
 	err := l.claimChosen(ctx, ownerID, p.Got)
 	if err == nil || !p.Allocate || ctx.Err() != nil {
 		return p.Got, err
@@ -77,7 +77,7 @@ func (l *Loop) claimAgain(ctx context.Context, ownerID string, p records.Place) 
 }
 
 // GiveBack frees addresses, for example after a failed attach.
-func (l *Loop) GiveBack(ctx context.Context, ownerID string, list []netip.Prefix) {
+func (l *Allocator) GiveBack(ctx context.Context, ownerID string, list []netip.Prefix) {
 	if l == nil {
 		return
 	}
@@ -91,7 +91,7 @@ func (l *Loop) GiveBack(ctx context.Context, ownerID string, list []netip.Prefix
 }
 
 // Held resolves specs to addresses: a chosen address stands for itself, and a subnet for the holder's addresses in it.
-func (l *Loop) Held(ctx context.Context, ownerID string, specs []api.AddressSpec) ([]netip.Prefix, error) {
+func (l *Allocator) Held(ctx context.Context, ownerID string, specs []api.AddressSpec) ([]netip.Prefix, error) {
 	var list []netip.Prefix
 	for _, s := range specs {
 		switch {
@@ -115,7 +115,7 @@ func (l *Loop) Held(ctx context.Context, ownerID string, specs []api.AddressSpec
 }
 
 // Release frees all of a holder's addresses. If again is set, they are kept for a while in case the container restarts.
-func (l *Loop) Release(ctx context.Context, ownerID string, again bool) error {
+func (l *Allocator) Release(ctx context.Context, ownerID string, again bool) error {
 	if l == nil {
 		return nil
 	}

@@ -11,7 +11,7 @@ import (
 // Nothing is allocated before the pods' addresses are known, and none of them afterwards.
 func TestAvoidPods(t *testing.T) {
 	listed := make(chan struct{})
-	l, _ := newStoredLoop(t, func(l *Loop) {
+	l, _ := newStoredLoop(t, func(l *Allocator) {
 		l.AvoidPods(func(ctx context.Context, report func([]netip.Addr)) {
 			select {
 			case <-listed:

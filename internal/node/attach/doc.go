@@ -16,5 +16,5 @@
 //
 // All methods but the subscriptions are safe for concurrent use. Callers serialize the changes to one container with records.Records.Hold.
 // A caller that cannot wait for that uses Ways.HoldWiring. One that lists the interfaces to take addresses out of use calls
-// allocator.Loop.Flush, or it would miss those between steps 2 and 4.
+// allocator.Allocator.Flush, or it would miss those between steps 2 and 4.
 package attach

@@ -17,13 +17,13 @@ const maxUnwatched = 1024
 
 // A Releaser takes containers and namespaces off networks: first the interface, then its names, then its addresses.
 type Releaser struct {
-	Parts
+	Deps
 	onRelease []func(endpoint string)
 }
 
 // OpenReleaser returns a Releaser, and deletes the records that nothing needs any more.
-func OpenReleaser(parts Parts) *Releaser {
-	rl := &Releaser{Parts: parts}
+func OpenReleaser(parts Deps) *Releaser {
+	rl := &Releaser{Deps: parts}
 	for _, id := range rl.Records.IDs() {
 		rl.forgetUnowned(id)
 	}

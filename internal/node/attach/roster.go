@@ -19,8 +19,8 @@ import (
 type Roster struct {
 	Ports     *ports.Ports
 	Records   *records.Records
-	Residents *residents.Table
-	Names     *names.Loop // nil if names are not served
+	Residents *residents.Residents
+	Names     *names.Server // nil if names are not served
 	// NamesOf returns the DNS names that a container gets when it starts.
 	NamesOf func(runtime.Container) []string
 	// StateOf returns the policy.Profile.State of an owner or a container.

@@ -23,8 +23,8 @@ const grace = 2 * time.Second
 // A Sequence puts containers, namespaces and the host on networks.
 type Sequence struct {
 	Claims    Claims
-	Allocator *allocator.Loop // nil if addresses are not allocated
-	Segments  Segments        // nil if no request has a Network
+	Allocator *allocator.Allocator // nil if addresses are not allocated
+	Segments  Segments             // nil if no request has a Network
 	Roster    *Roster
 	Policy    Policy
 	Names     Registry
@@ -37,17 +37,17 @@ type Claims interface {
 	Claim(ctx context.Context, c runtime.Container, segment uint16, late bool) (release func(context.Context), err error)
 }
 
-// Segments admits a new interface to its segment, between the second step and the third; see networks.Loop.
+// Segments admits a new interface to its segment, between the second step and the third; see networks.Catalogue.
 type Segments interface {
 	Occupy(context.Context, networks.Occupant) (segment uint16, done func(), err error)
 }
 
-// Policy is the third step; see policies.Loop.
+// Policy is the third step; see policies.Enforcer.
 type Policy interface {
 	Admit(context.Context, policy.Endpoint) (done func(), err error)
 }
 
-// Grants lets a container use the addresses in its label; see grants.Keeper.
+// Grants lets a container use the addresses in its label; see grants.Granter.
 type Grants interface {
 	Expect(context.Context, runtime.Container) (done func(), err error)
 	Settle(context.Context, runtime.Container)
@@ -143,7 +143,7 @@ func (s *Sequence) Prepare(ctx context.Context, r Request) (*Pending, error) {
 }
 
 // take is the second step. No later one may wait for an address, because a join waits for them before its host gets any.
-func (p *Pending) take(ctx context.Context, from *allocator.Loop) error {
+func (p *Pending) take(ctx context.Context, from *allocator.Allocator) error {
 	if p.Source == nil && p.Taken == nil {
 		return nil
 	}

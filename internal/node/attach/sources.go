@@ -33,7 +33,7 @@ func (noSource) Free(context.Context) error                   { return nil }
 
 // FromRange takes addresses of the default network in the name of their owner. Take fills the Places.
 type FromRange struct {
-	Allocator *allocator.Loop // nil if addresses are not allocated
+	Allocator *allocator.Allocator // nil if addresses are not allocated
 	Owner     string
 	Port      string // addresses that are on this interface without a record pass to the owner; may be ""
 	Places    records.Places
@@ -122,7 +122,7 @@ func (s *FromSubnets) Free(ctx context.Context) error {
 }
 
 // NameHolders passes the display names for addresses of networks to the allocator, which does not save them.
-func NameHolders(ctx context.Context, to *allocator.Loop, of *subnets.Subnets, names map[netip.Prefix]string) {
+func NameHolders(ctx context.Context, to *allocator.Allocator, of *subnets.Subnets, names map[netip.Prefix]string) {
 	if of == nil || to == nil || len(names) == 0 {
 		return
 	}

@@ -26,23 +26,23 @@ import (
 	"weave.example/weave/stack/filter"
 )
 
-// Parts holds what Ways and the Releaser work with.
-type Parts struct {
+// Deps holds what Ways and the Releaser work with.
+type Deps struct {
 	Cfg       config.Config
 	Records   *records.Records
 	Ports     *ports.Ports
 	Networks  *ports.Networks
-	Bridge    *netlink.Host    // nil without root
-	Addresses *allocator.Loop  // nil if addresses are not allocated
-	Subnets   *subnets.Subnets // likewise
-	Names     *names.Loop      // nil if names are not served
+	Bridge    *netlink.Host        // nil without root
+	Addresses *allocator.Allocator // nil if addresses are not allocated
+	Subnets   *subnets.Subnets     // likewise
+	Names     *names.Server        // nil if names are not served
 	Naming    *naming.Registrar
 	Log       *slog.Logger
 }
 
 // Ways are the ways onto a network for containers and namespaces.
 type Ways struct {
-	Parts
+	Deps
 	Sequence *Sequence
 	wiring   *semaphore.Weighted // a request takes one part, and HoldWiring all
 	leased   sync.Map            // a *Pending by the ID of its endpoint, until Return
@@ -50,8 +50,8 @@ type Ways struct {
 }
 
 // NewWays returns the ways that take a sequence.
-func NewWays(parts Parts, s *Sequence) *Ways {
-	return &Ways{Parts: parts, Sequence: s, wiring: semaphore.NewWeighted(math.MaxInt64)}
+func NewWays(parts Deps, s *Sequence) *Ways {
+	return &Ways{Deps: parts, Sequence: s, wiring: semaphore.NewWeighted(math.MaxInt64)}
 }
 
 // OnAttach subscribes to the namespaces in which weave has completed an interface. It must be called before any loop runs.

@@ -25,8 +25,8 @@ const savePrefix = "client/" // of items in the state file
 type Host struct {
 	Private   [32]byte // this host's X25519 key
 	Store     *store.Store
-	Mesh      *mesh.Loop
-	Addresses *allocator.Loop // nil if addresses are not allocated
+	Mesh      *mesh.Mesh
+	Addresses *allocator.Allocator // nil if addresses are not allocated
 	Networks  Networks
 	Endpoint  func() string // returns the HOST:PORT at which clients most likely reach this host, or ""
 	// Subnets returns the subnets that containers may be in. A site must not overlap them.

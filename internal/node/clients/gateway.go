@@ -53,7 +53,7 @@ type identity struct {
 }
 
 // NewGateway returns the Gateway for the clients of a catalogue. The mesh must not be running yet.
-func NewGateway(c *Catalogue, served *names.Loop, w Wiring) *Gateway {
+func NewGateway(c *Catalogue, served *names.Server, w Wiring) *Gateway {
 	g := &Gateway{
 		Catalogue: c, dp: w.Data, self: c.Mesh.View.Load().Self.Name, rekey: make(chan struct{}, 1), taken: make(chan taken),
 		identities: map[clients.Identity]*identity{}, stations: map[string]*gateway.Station{}, guests: map[string]*guest{}, keys: map[uint32]datapath.ClientKey{},

@@ -53,7 +53,7 @@ type Bridge interface {
 // links opens and closes the gateway's links.
 type links struct {
 	Wiring
-	names      *names.Loop // nil if names are not served
+	names      *names.Server // nil if names are not served
 	neighbours *gateway.Neighbours
 	log        *slog.Logger
 	standIns   standIns

@@ -27,14 +27,14 @@ const addressTimeout = 5 * time.Second
 // A Manager adds and removes clients, and registers their names. The Catalogue cannot, because the name server reads it.
 type Manager struct {
 	*Catalogue
-	Names *names.Loop // nil if names are not served
+	Names *names.Server // nil if names are not served
 
 	named   map[string][]netip.Prefix // the addresses whose names are registered, by owner ID
 	refused bool                      // some of named are not
 }
 
 // NewManager returns the Manager of a catalogue.
-func NewManager(c *Catalogue, served *names.Loop) *Manager {
+func NewManager(c *Catalogue, served *names.Server) *Manager {
 	return &Manager{Catalogue: c, Names: served, named: map[string][]netip.Prefix{}}
 }
 

@@ -56,8 +56,8 @@ func (n fixedNetworks) View() *networks.View           { return n.view }
 func (fixedNetworks) Watch() (<-chan struct{}, func()) { return nil, func() {} }
 
 // meshWith returns a mesh that accepts secrets. It does not run.
-func meshWith(secrets []peer.Secret, peers ...*peer.PeerView) *mesh.Loop {
-	m := &mesh.Loop{Sessions: &paths.SessionLoop{Fast: &paths.Fastdp{}}}
+func meshWith(secrets []peer.Secret, peers ...*peer.PeerView) *mesh.Mesh {
+	m := &mesh.Mesh{Sessions: &paths.SessionLoop{Fast: &paths.Fastdp{}}}
 	m.Sessions.Accept(secrets)
 	m.View.Store(&peer.View{Self: peer.PeerView{Name: thisHost, Incarnation: 1}, Peers: peers})
 	return m
@@ -72,7 +72,7 @@ func runCatalogue(t *testing.T) *Manager {
 	m, log := meshWith(nil, &peer.PeerView{Name: thisHost, Incarnation: 1}), slog.New(slog.DiscardHandler)
 	ranges, err := config.ParseAddressFlags(config.AddressFlags{Range: config.DefaultRange})
 	must(t, err)
-	served, err := names.Open(t.Context(), names.Host{
+	served, err := names.OpenServer(t.Context(), names.ServerConfig{
 		Name: thisHost, Cfg: config.NameConfig{Domain: "weave.local", Listen: netip.MustParseAddrPort("127.0.0.1:0")}, Store: st, Mesh: m, Log: log,
 	})
 	must(t, err)
@@ -81,7 +81,7 @@ func runCatalogue(t *testing.T) *Manager {
 		Endpoint:  func() string { return "" },
 		Subnets:   func() []netip.Prefix { return prefixes(config.DefaultRange) },
 		HostsIn:   func(netip.Prefix) string { return "" },
-		Addresses: allocator.Open(ranges, ipam.Config{Name: thisHost}, st, m, log),
+		Addresses: allocator.OpenAllocator(ranges, ipam.Config{Name: thisHost}, st, m, log),
 	}), served)
 	for _, run := range []func(context.Context) error{c.Run, c.Addresses.Run, served.Run} {
 		t.Cleanup(wait.Alongside(t.Context(), func(ctx context.Context) { _ = run(ctx) }))

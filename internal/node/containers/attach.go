@@ -97,27 +97,27 @@ func given(specs []api.AddressSpec) (list []netip.Prefix, err error) {
 // recordFor returns the record of p with the request's additions.
 func (v *Verbs) recordFor(p targets.Location, req api.AttachRequest) records.Record {
 	r := records.Record{NoMulticastRoute: req.NoMulticastRoute, WithoutDNS: req.WithoutDNS}
-	names := req.Names
+	given := req.Names
 	if p.Container != nil {
 		was, again := v.Records.Get(p.Container.ID)
 		if again {
 			r = was
 		}
 		r.Engine = p.Container.Engine
-		if len(names) == 0 && !req.WithoutDNS && len(r.Places) == 0 {
-			names = v.Naming.Own(*p.Container)
+		if len(given) == 0 && !req.WithoutDNS && len(r.Places) == 0 {
+			given = v.Naming.Own(*p.Container)
 		}
 		r.WithoutDNS = req.WithoutDNS
 		r.RewriteHosts = r.RewriteHosts || req.RewriteHosts || len(req.AddHosts) > 0
 		r.ExtraHosts = append(r.ExtraHosts, req.AddHosts...)
-	} else if len(names) == 0 && !req.WithoutDNS {
-		names = naming.HostName(req.Target)
+	} else if len(given) == 0 && !req.WithoutDNS {
+		given = naming.HostName(req.Target)
 	}
 	if was, withdrawn := v.Withdrawals.Of(p.Target, 0); withdrawn { // the request replaces its addresses, and it keeps its names
 		r.Places = nil
 		r.Add(nil, was.Names)
 	}
-	r.Add(req.Addresses, names)
+	r.Add(req.Addresses, given)
 	return r
 }
 

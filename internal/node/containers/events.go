@@ -27,13 +27,13 @@ const (
 // A Watcher follows the container engines and attaches their containers. It runs one job per container at a time. A newer event cancels the
 // job of an older one.
 type Watcher struct {
-	Parts
+	Deps
 	Drivers map[string]Driver // by the engine's name
 	// Delay keeps a container's program from starting until done is called, if it can.
 	Delay func(runtime.Container, runtime.Target) (done func())
 
 	cutOff  cutOff
-	members members
+	members sharers
 	running sync.WaitGroup // counts jobs
 	base    context.Context
 
@@ -52,10 +52,10 @@ type job struct {
 }
 
 // NewWatcher returns a Watcher.
-func NewWatcher(parts Parts, drivers map[string]Driver, delay func(runtime.Container, runtime.Target) func()) *Watcher {
+func NewWatcher(parts Deps, drivers map[string]Driver, delay func(runtime.Container, runtime.Target) func()) *Watcher {
 	return &Watcher{
-		Parts: parts, Drivers: drivers, Delay: delay, base: context.Background(), jobs: map[string]*job{},
-		members: members{due: make(chan struct{}, 1)},
+		Deps: parts, Drivers: drivers, Delay: delay, base: context.Background(), jobs: map[string]*job{},
+		members: sharers{due: make(chan struct{}, 1)},
 	}
 }
 
@@ -78,14 +78,14 @@ func (w *Watcher) Run(ctx context.Context) error {
 	return nil
 }
 
-// Lost implements engines.Handler.
+// Lost implements engines.EngineHandler.
 func (w *Watcher) Lost(ctx context.Context, e *engines.Engine) {
 	if e.NoService != nil {
 		w.Health.ForgetPauses(ctx, e)
 	}
 }
 
-// Event implements engines.Handler. It starts the job for an event.
+// Event implements engines.EngineHandler. It starts the job for an event.
 func (w *Watcher) Event(e *engines.Engine, ev runtime.Event) {
 	w.driverOf(e.Name).Notice(ev)
 	switch ev.Change {
@@ -246,7 +246,7 @@ func stopped(ctx context.Context, engine runtime.Engine, id string) bool {
 	}
 }
 
-// Listed implements engines.Handler. It makes up for missed events by comparing the running containers with the records.
+// Listed implements engines.EngineHandler. It makes up for missed events by comparing the running containers with the records.
 func (w *Watcher) Listed(ctx context.Context, e *engines.Engine, running []runtime.Container) {
 	w.driverOf(e.Name).Listed(ctx, running)
 	alive := map[string]bool{}

@@ -159,9 +159,9 @@ func TestSlowDiskKillsNoContainer(t *testing.T) {
 func newWatcher(t *testing.T, find func(string) (runtime.Target, error)) *Watcher {
 	b := nodetest.NewBase(t)
 	b.Kernel.Find = find
-	return NewWatcher(Parts{
-		Records: b.Records, Ports: b.Ports, Singles: singles.NewClaims(singles.Config{}),
-		Naming:  &naming.Registrar{Records: b.Records, Singles: singles.NewClaims(singles.Config{})},
+	return NewWatcher(Deps{
+		Records: b.Records, Ports: b.Ports, Singles: singles.NewClaims(singles.ClaimsConfig{}),
+		Naming:  &naming.Registrar{Records: b.Records, Singles: singles.NewClaims(singles.ClaimsConfig{})},
 		Targets: &targets.Finder{Ports: b.Ports}, Log: nodetest.Quiet,
 	}, nil, nil)
 }

@@ -13,8 +13,8 @@ import (
 	"weave.example/weave/runtime"
 )
 
-// members tracks the containers that run in a namespace whose interfaces belong to another owner.
-type members struct {
+// sharers tracks the containers that run in a namespace whose interfaces belong to another owner.
+type sharers struct {
 	due    chan struct{} // wakes FollowMembers
 	shared sync.Map      // by ID, a text for what each has been given; see share
 

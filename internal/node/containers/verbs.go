@@ -24,30 +24,30 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// Parts holds what Verbs and the Watcher work with.
-type Parts struct {
+// Deps holds what Verbs and the Watcher work with.
+type Deps struct {
 	Cfg         config.Config
-	Engines     engines.Set
+	Engines     engines.Engines
 	Records     *records.Records
-	Residents   *residents.Table
+	Residents   *residents.Residents
 	Ports       *ports.Ports
 	Networks    *ports.Networks
-	Addresses   *allocator.Loop  // nil if addresses are not allocated
-	Subnets     *subnets.Subnets // likewise
-	Names       *names.Loop      // nil if names are not served
-	Health      *health.Monitor
+	Addresses   *allocator.Allocator // nil if addresses are not allocated
+	Subnets     *subnets.Subnets     // likewise
+	Names       *names.Server        // nil if names are not served
+	Health      *health.HealthMonitor
 	Singles     *singles.Claims
 	Naming      *naming.Registrar
 	Ways        *attach.Ways
 	Releaser    *attach.Releaser
 	Targets     *targets.Finder
-	Withdrawals *withdrawals.List
+	Withdrawals *withdrawals.Withdrawals
 	Log         *slog.Logger
 }
 
 // Verbs serves the users' commands on containers. Its methods finish their work before they return.
 type Verbs struct {
-	Parts
+	Deps
 	HasPolicy func() bool            // reports whether the network has a policy
 	HostLines func() []api.Container // returns the host's own lines of `weave ps`
 }

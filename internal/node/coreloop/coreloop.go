@@ -65,7 +65,7 @@ type Answer[Reply any] struct {
 type Loop[In, View, Reply any] struct {
 	core    Driver[In, View, Reply]
 	channel peer.Channel
-	mesh    *mesh.Loop
+	mesh    *mesh.Mesh
 	store   *store.Store
 
 	in      chan call[In, Reply]
@@ -94,7 +94,7 @@ func NewRand() mathrand.Source {
 }
 
 // New returns the loop for a core and subscribes it to a channel of the mesh. The mesh must have published its first view.
-func New[In, View, Reply any](core Driver[In, View, Reply], m *mesh.Loop, channel peer.Channel, st *store.Store) *Loop[In, View, Reply] {
+func New[In, View, Reply any](core Driver[In, View, Reply], m *mesh.Mesh, channel peer.Channel, st *store.Store) *Loop[In, View, Reply] {
 	l := &Loop[In, View, Reply]{
 		core: core, channel: channel, mesh: m, store: st,
 		in: make(chan call[In, Reply], queueLen), wake: make(chan struct{}, 1), ended: make(chan struct{}), waiting: map[uint64]chan<- Reply{},

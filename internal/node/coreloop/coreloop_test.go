@@ -23,7 +23,7 @@ func TestFullBatchLosesNoInput(t *testing.T) {
 			},
 			Deadline: func() time.Time { return time.Time{} },
 			Look:     func() []int { return nil },
-		}, &mesh.Loop{}, peer.ChannelIPAM, nil)
+		}, &mesh.Mesh{}, peer.ChannelIPAM, nil)
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		for range inputs {
@@ -46,7 +46,7 @@ func TestCallAfterEnd(t *testing.T) {
 			Step:     func(time.Time, int) Effects[struct{}, struct{}] { return Effects[struct{}, struct{}]{} },
 			Deadline: func() time.Time { return time.Time{} },
 			Look:     func() []int { return nil },
-		}, &mesh.Loop{}, peer.ChannelIPAM, nil)
+		}, &mesh.Mesh{}, peer.ChannelIPAM, nil)
 		ctx, stop := context.WithCancel(t.Context())
 		stop()
 		_ = l.Run(ctx)

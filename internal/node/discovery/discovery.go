@@ -39,28 +39,28 @@ const (
 	socketInterval = 2 * time.Second
 )
 
-// Config holds the settings and dependencies of a Part.
-type Config struct {
+// DiscoveryConfig holds the settings and dependencies of a Discovery.
+type DiscoveryConfig struct {
 	Shown    []string     // the names of networks
 	Subnet   netip.Prefix // of the default network; may be invalid
 	Dir      string       // of the socket
 	Table    *members.Table
 	Networks func() networks.List
-	Hosts    func(context.Context) (Hosts, error)
+	Hosts    func(context.Context) (DiscoveryHosts, error)
 	Log      *slog.Logger
 }
 
-// Hosts says what the mesh and the Table know of the hosts.
-type Hosts struct {
+// DiscoveryHosts says what the mesh and the Table know of the hosts.
+type DiscoveryHosts struct {
 	Listed  map[peer.Name]bool // has each reachable host, and whether the Table has all of its endpoints
 	Silent  []peer.Name        // reachable, but their containers may be dead
 	Gone    []peer.Name        // reset or removed
 	Carried peer.Carried
 }
 
-// A Part keeps the listing up to date, and serves it.
-type Part struct {
-	Config
+// A Discovery keeps the listing up to date, and serves it.
+type Discovery struct {
+	DiscoveryConfig
 	changed  chan struct{}
 	listener *net.UnixListener // nil if it could not be opened
 
@@ -68,30 +68,30 @@ type Part struct {
 	left  map[peer.Name]time.Time // when each unreachable host was first missed
 }
 
-// Open opens the socket, so that containers can mount its directory. Their connections wait for Run, which also reports a failure.
-func Open(cfg Config) *Part {
-	p := &Part{Config: cfg, changed: make(chan struct{}, 1)}
+// OpenDiscovery opens the socket, so that containers can mount its directory. Their connections wait for Run, which also reports a failure.
+func OpenDiscovery(cfg DiscoveryConfig) *Discovery {
+	p := &Discovery{DiscoveryConfig: cfg, changed: make(chan struct{}, 1)}
 	p.listener, _ = discovery.Listen(cfg.Dir)
 	return p
 }
 
 // Close closes a socket that Run has not taken.
-func (p *Part) Close() {
+func (p *Discovery) Close() {
 	if p.listener != nil {
 		p.listener.Close()
 	}
 }
 
-// Changed reports that the results of the functions in Config or the Table may have changed. It does not block.
-func (p *Part) Changed() { queue.Wake(p.changed) }
+// Changed reports that the results of the functions in DiscoveryConfig or the Table may have changed. It does not block.
+func (p *Discovery) Changed() { queue.Wake(p.changed) }
 
 // Describe adds the Warnings as problems.
-func (p *Part) Describe(ctx context.Context, d *api.Description) {
+func (p *Discovery) Describe(ctx context.Context, d *api.Description) {
 	d.AddProblems(api.ProblemOption, p.Warnings(ctx)...)
 }
 
 // Warnings names the shown networks that do not exist.
-func (p *Part) Warnings(context.Context) (texts []string) {
+func (p *Discovery) Warnings(context.Context) (texts []string) {
 	all := p.Networks()
 	for _, name := range p.Shown {
 		if name != networks.Default && all.Find(name) == nil {
@@ -102,7 +102,7 @@ func (p *Part) Warnings(context.Context) (texts []string) {
 }
 
 // Run serves the socket until ctx ends.
-func (p *Part) Run(ctx context.Context) error {
+func (p *Discovery) Run(ctx context.Context) error {
 	p.began = time.Now()
 	first, err := p.look(ctx, p.began)
 	for err == nil && !first.complete && time.Since(p.began) < awaitHosts && wait.Sleep(ctx, settle) {
@@ -125,7 +125,7 @@ func (p *Part) Run(ctx context.Context) error {
 }
 
 // follow publishes a listing after each change, and when the last one is due. That is at next for the first.
-func (p *Part) follow(ctx context.Context, server *discovery.Server, next time.Time) error {
+func (p *Discovery) follow(ctx context.Context, server *discovery.Server, next time.Time) error {
 	for {
 		var due <-chan time.Time
 		if !next.IsZero() {
@@ -163,7 +163,7 @@ func (v *view) dueAt(t time.Time) {
 }
 
 // look makes a listing.
-func (p *Part) look(ctx context.Context, now time.Time) (view, error) {
+func (p *Discovery) look(ctx context.Context, now time.Time) (view, error) {
 	select {
 	case <-p.changed:
 	default:
@@ -209,7 +209,7 @@ func (p *Part) look(ctx context.Context, now time.Time) (view, error) {
 var errRemoved = errors.New("its socket was removed; restart the containers that have mounted its directory, if that was removed too")
 
 // serve serves the socket until ctx ends or the socket is gone.
-func (p *Part) serve(ctx context.Context, server *discovery.Server) (err error) {
+func (p *Discovery) serve(ctx context.Context, server *discovery.Server) (err error) {
 	l := p.listener
 	p.listener = nil
 	if l == nil {

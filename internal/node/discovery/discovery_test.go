@@ -31,24 +31,24 @@ var testNetworks = networks.List{
 	{ID: "s", Name: "shared", Shared: true, Subnet: netip.MustParsePrefix("10.32.5.0/24")},
 }
 
-// A rig is a Part on host1, which shows the network proxy.
+// A rig is a Discovery on host1, which shows the network proxy.
 type rig struct {
-	*Part
-	hosts Hosts
+	*Discovery
+	hosts DiscoveryHosts
 	count int
 	now   time.Time
 }
 
-func host(n int) peer.Name { return peer.Name{2, 0, 0, 0, 0, byte(n)} }
+func listedHost(n int) peer.Name { return peer.Name{2, 0, 0, 0, 0, byte(n)} }
 
 func newRig() *rig {
-	r := &rig{hosts: Hosts{Listed: map[peer.Name]bool{host(1): true, host(2): true}}, now: time.Unix(1e9, 0)}
-	r.Part = &Part{changed: make(chan struct{}, 1), Config: Config{
+	r := &rig{hosts: DiscoveryHosts{Listed: map[peer.Name]bool{listedHost(1): true, listedHost(2): true}}, now: time.Unix(1e9, 0)}
+	r.Discovery = &Discovery{changed: make(chan struct{}, 1), DiscoveryConfig: DiscoveryConfig{
 		Shown: []string{"proxy"}, Table: members.New(nil), Networks: func() networks.List { return testNetworks }, Log: slog.New(slog.DiscardHandler),
-		Hosts: func(context.Context) (Hosts, error) { return r.hosts, nil },
+		Hosts: func(context.Context) (DiscoveryHosts, error) { return r.hosts, nil },
 	}}
-	r.Table.SetNickname(host(1), "host1")
-	r.Table.SetNickname(host(2), "host2")
+	r.Table.SetNickname(listedHost(1), "host1")
+	r.Table.SetNickname(listedHost(2), "host2")
 	return r
 }
 
@@ -70,7 +70,9 @@ func (r *rig) endpoint(state, words string) policy.Endpoint {
 	return e
 }
 
-func (r *rig) put(on int, e policy.Endpoint) { r.Table.Put(members.Key{Origin: host(on), ID: e.ID}, e) }
+func (r *rig) put(on int, e policy.Endpoint) {
+	r.Table.Put(members.Key{Origin: listedHost(on), ID: e.ID}, e)
+}
 
 func (r *rig) add(on int, state, words string) { r.put(on, r.endpoint(state, words)) }
 
@@ -196,24 +198,24 @@ func TestAway(t *testing.T) {
 		"web-2@host2 unhealthy away", "routed-otherwise@host2 unchecked away", "blog@host2 unchecked away", "db@host2 unchecked away", "ill@host2 unhealthy away",
 	}, here...)
 
-	r.hosts.Silent = []peer.Name{host(2)}
+	r.hosts.Silent = []peer.Name{listedHost(2)}
 	r.shows(t, away...)
 	r.hosts.Silent = nil
-	r.hosts.Listed[host(2)] = false // it has restarted
+	r.hosts.Listed[listedHost(2)] = false // it has restarted
 	if v := r.shows(t, away...); v.complete || v.next != r.now.Add(lookAgain) {
 		t.Errorf("the view is complete: %v, and due at %v", v.complete, v.next)
 	}
-	delete(r.hosts.Listed, host(2))
+	delete(r.hosts.Listed, listedHost(2))
 	if v := r.shows(t, away...); v.complete || v.next != r.now.Add(dns.Grace) {
 		t.Errorf("the view is complete: %v, and due at %v", v.complete, v.next)
 	}
 	r.now = r.now.Add(dns.Grace)
-	r.hosts.Carried = peer.Carried{host(2): true}
+	r.hosts.Carried = peer.Carried{listedHost(2): true}
 	r.shows(t, away...)
-	r.hosts.Gone = []peer.Name{host(2)}
+	r.hosts.Gone = []peer.Name{listedHost(2)}
 	r.shows(t, here...)
 	r.hosts.Gone = nil
-	r.hosts.Carried[host(2)] = false
+	r.hosts.Carried[listedHost(2)] = false
 	r.shows(t, here...)
 }
 
@@ -247,7 +249,7 @@ func BenchmarkList(b *testing.B) {
 	})
 	b.Run("request", func(b *testing.B) {
 		r.Dir = filepath.Join(b.TempDir(), "d")
-		p := Open(r.Config)
+		p := OpenDiscovery(r.DiscoveryConfig)
 		var running sync.WaitGroup
 		b.Cleanup(running.Wait)
 		running.Go(func() { _ = p.Run(b.Context()) })

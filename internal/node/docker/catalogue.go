@@ -32,7 +32,7 @@ type Catalogue interface {
 
 // catalogue implements Catalogue.
 type catalogue struct {
-	*networkloop.Loop
+	*networkloop.Catalogue
 	engine string // recorded in the networks that it creates
 }
 
@@ -48,7 +48,7 @@ func (c catalogue) Create(ctx context.Context, net runtime.EngineNetwork) (netwo
 		}
 	}
 	asked := networks.Asked(c.engine, net)
-	made, _, err := c.Loop.Create(ctx, networks.Create{Network: asked, IPv6: net.IPv6, MayShare: !asked.Swarm(), Avoid: avoid})
+	made, _, err := c.Catalogue.Create(ctx, networks.Create{Network: asked, IPv6: net.IPv6, MayShare: !asked.Swarm(), Avoid: avoid})
 	return made, err
 }
 

@@ -18,7 +18,7 @@ import (
 // maxJoinerIDs is the number of containers from which Docker is asked for all. Their IDs are part of the URL.
 const maxJoinerIDs = 32
 
-// joiners keeps the joiners in a residents.Table up to date.
+// joiners keeps the joiners in a residents.Residents up to date.
 type joiners struct {
 	list func(ctx context.Context, ids ...string) ([]runtime.Container, error)
 	set  func(outdated func(id string) bool, found []runtime.Container)

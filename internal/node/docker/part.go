@@ -35,20 +35,20 @@ type Host struct {
 	Cfg       config.Config
 	Store     *store.Store
 	Ports     *ports.Ports
-	Bridge    *netlink.Host    // nil without root
-	Addresses *allocator.Loop  // nil if addresses are not allocated
-	Subnets   *subnets.Subnets // nil if addresses are not allocated
-	Names     *names.Loop      // nil if names are not served
-	Catalogue *networkloop.Loop
+	Bridge    *netlink.Host        // nil without root
+	Addresses *allocator.Allocator // nil if addresses are not allocated
+	Subnets   *subnets.Subnets     // nil if addresses are not allocated
+	Names     *names.Server        // nil if names are not served
+	Catalogue *networkloop.Catalogue
 	Log       *slog.Logger
 
-	Engines     engines.Set
+	Engines     engines.Engines
 	Records     *records.Records
-	Residents   *residents.Table
+	Residents   *residents.Residents
 	Networks    *ports.Networks
 	Ways        *attach.Ways
 	Releaser    *attach.Releaser
-	Withdrawals *withdrawals.List
+	Withdrawals *withdrawals.Withdrawals
 	Contested   func() bool // see singles.Claims
 	NameServer  netip.Addr  // for containers; invalid if names are not served
 }

@@ -56,8 +56,8 @@ type Engine struct {
 	markTried, markReached func() // close these channels once
 }
 
-// New returns an Engine that is not connected yet.
-func New(kind config.Engine, endpoint string, client runtime.Engine, cfg config.Config, log *slog.Logger) *Engine {
+// NewEngine returns an Engine that is not connected yet.
+func NewEngine(kind config.Engine, endpoint string, client runtime.Engine, cfg config.Config, log *slog.Logger) *Engine {
 	auto := cfg.Engines.Auto && !slices.Contains(cfg.Engines.Named, kind.Name)
 	e := &Engine{
 		Engine: kind, endpoint: endpoint, auto: auto, rootless: cfg.Rootless, quiet: auto, client: client,
@@ -79,8 +79,8 @@ type engineState struct {
 	optional  bool   // its service does not run, and containers join without it
 }
 
-// A Handler follows an engine. Its methods are called one at a time.
-type Handler interface {
+// An EngineHandler follows an engine. Its methods are called one at a time.
+type EngineHandler interface {
 	// Event is called with each event. It must not block.
 	Event(*Engine, runtime.Event)
 	// Listed is called with the running containers after the event runtime.Watching.
@@ -90,7 +90,7 @@ type Handler interface {
 }
 
 // Follow passes the engine's events to h until ctx ends.
-func (e *Engine) Follow(ctx context.Context, h Handler) {
+func (e *Engine) Follow(ctx context.Context, h EngineHandler) {
 	pause := engineRetryMin
 	maxPause := engineRetryMax
 	if e.overSSH() {
@@ -213,7 +213,7 @@ func (e *Engine) disconnected(err error) {
 }
 
 // watch passes on events until the connection is lost.
-func (e *Engine) watch(ctx context.Context, h Handler) error {
+func (e *Engine) watch(ctx context.Context, h EngineHandler) error {
 	if err := CheckOwner(e.endpoint, e.rootless); err != nil {
 		return err
 	}
@@ -247,7 +247,7 @@ func (e *Engine) watch(ctx context.Context, h Handler) error {
 }
 
 // connected records that the engine is reachable, and passes its running containers to h.
-func (e *Engine) connected(ctx context.Context, h Handler, version string) error {
+func (e *Engine) connected(ctx context.Context, h EngineHandler, version string) error {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	running, err := e.client.List(ctx)

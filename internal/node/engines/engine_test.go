@@ -19,7 +19,7 @@ import (
 // goneEngine is unreachable and counts the attempts to connect.
 type goneEngine struct {
 	runtime.Engine
-	Handler
+	EngineHandler
 	asked int
 }
 
@@ -36,7 +36,7 @@ func TestEngineThatStartsAgain(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		client := &goneEngine{}
-		e := New(config.Engines[0], "unix:///nowhere/docker.sock", client, config.Config{}, slog.New(slog.DiscardHandler))
+		e := NewEngine(config.Engines[0], "unix:///nowhere/docker.sock", client, config.Config{}, slog.New(slog.DiscardHandler))
 		e.Follow(ctx, client)
 		if client.asked < 4 {
 			t.Errorf("in two seconds it was looked for %d times", client.asked)
@@ -49,7 +49,7 @@ func TestEngineOverSSH(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		client := &goneEngine{}
-		e := New(config.Engines[1], "ssh://core@localhost/s", client, config.Config{}, slog.New(slog.DiscardHandler))
+		e := NewEngine(config.Engines[1], "ssh://core@localhost/s", client, config.Config{}, slog.New(slog.DiscardHandler))
 		e.Follow(ctx, client)
 		if client.asked > 80 {
 			t.Errorf("%d logins in an hour, want about one a minute", client.asked)
@@ -64,13 +64,13 @@ func TestEngineOverSSH(t *testing.T) {
 func TestOptionalServiceIsNoProblem(t *testing.T) {
 	kind := config.Engine{Name: config.EnginePodman, NoService: func(string, string, bool) string { return "" }}
 	socket := filepath.Join(t.TempDir(), "socket")
-	e := New(kind, "unix://"+socket, nil, config.Config{}, slog.New(slog.DiscardHandler))
+	e := NewEngine(kind, "unix://"+socket, nil, config.Config{}, slog.New(slog.DiscardHandler))
 	check := func(state string, want int) {
 		for _, version := range []string{"", "5.8.0"} {
 			e.state.Store(&engineState{version: version})
 			e.disconnected(os.ErrDeadlineExceeded)
 			var d api.Description
-			Set{e}.Describe(&d, func(string) []string { return nil })
+			Engines{e}.Describe(&d, func(string) []string { return nil })
 			if len(d.Problems) != want {
 				t.Errorf("socket %s, last version %q: got %v, want %d problems", state, version, d.Problems, want)
 			}

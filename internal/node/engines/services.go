@@ -60,7 +60,7 @@ func (s *services) add(id, service string) {
 
 // HasService reports whether an engine has a container of a service, as runtime.Container.ReplicaOf names it. It does not ask them, and
 // leaves out an engine that runs without its service, since that reports no removal. unsure says that an engine's list is missing.
-func (all Set) HasService(service string) (has, unsure bool) {
+func (all Engines) HasService(service string) (has, unsure bool) {
 	for _, e := range all {
 		e.services.mu.RLock()
 		if !e.state.Load().optional {
@@ -73,7 +73,7 @@ func (all Set) HasService(service string) (has, unsure bool) {
 }
 
 // Listing reports whether HasService still waits for an engine's first list.
-func (all Set) Listing() bool {
+func (all Engines) Listing() bool {
 	return slices.ContainsFunc(all, func(e *Engine) bool {
 		e.services.mu.RLock()
 		defer e.services.mu.RUnlock()

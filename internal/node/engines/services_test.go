@@ -27,20 +27,20 @@ func (inventory) Watch(_ context.Context, events chan<- runtime.Event) error {
 	return nil
 }
 
-// ignoring is a Handler that does nothing.
-type ignoring struct{ Handler }
+// ignoring is an EngineHandler that does nothing.
+type ignoring struct{ EngineHandler }
 
 func (ignoring) Event(*Engine, runtime.Event)                         {}
 func (ignoring) Listed(context.Context, *Engine, []runtime.Container) {}
 
 func TestFailedInventoryKeepsTheConnection(t *testing.T) {
-	e := New(config.Engines[0], "", inventory{err: errors.New("damaged")}, config.Config{}, slog.New(slog.DiscardHandler))
-	if !(Set{e}).Listing() {
+	e := NewEngine(config.Engines[0], "", inventory{err: errors.New("damaged")}, config.Config{}, slog.New(slog.DiscardHandler))
+	if !(Engines{e}).Listing() {
 		t.Error("the services count as known before the first connection")
 	}
 	err := e.watch(t.Context(), ignoring{})
-	has, unsure := Set{e}.HasService("shop/db")
-	if err != nil || !has || (Set{e}).Listing() {
+	has, unsure := Engines{e}.HasService("shop/db")
+	if err != nil || !has || (Engines{e}).Listing() {
 		t.Errorf("the events after the failure are lost: %v", err)
 	}
 	if !unsure {
@@ -55,7 +55,7 @@ func TestHasService(t *testing.T) {
 	e := &Engine{}
 	check := func(when string, want bool) {
 		t.Helper()
-		if got, unsure := (Set{e}).HasService("shop/db"); got != want || unsure {
+		if got, unsure := (Engines{e}).HasService("shop/db"); got != want || unsure {
 			t.Errorf("%s: got %v and unsure %v, want %v", when, got, unsure, want)
 		}
 	}

@@ -11,12 +11,12 @@ import (
 	"weave.example/weave/internal/util/failure"
 )
 
-// A Set lists the engines that are in use.
-type Set []*Engine
+// Engines lists the engines that are in use.
+type Engines []*Engine
 
-// Open creates the clients of the configured engines. A daemon that continues an earlier one starts even without an engine that was
+// OpenEngines creates the clients of the configured engines. A daemon that continues an earlier one starts even without an engine that was
 // requested by name.
-func Open(cfg config.Config, continues bool, log *slog.Logger) (all Set, _ error) {
+func OpenEngines(cfg config.Config, continues bool, log *slog.Logger) (all Engines, _ error) {
 	for _, kind := range config.Engines {
 		endpoint := cfg.Engines.Endpoint(kind.Name)
 		if endpoint == "" {
@@ -24,7 +24,7 @@ func Open(cfg config.Config, continues bool, log *slog.Logger) (all Set, _ error
 		}
 		switch client, err := kind.Open(kind.Name, endpoint); {
 		case err == nil:
-			all = append(all, New(kind, endpoint, client, cfg, log))
+			all = append(all, NewEngine(kind, endpoint, client, cfg, log))
 		case cfg.Engines.Auto || continues:
 			failure.Note(log, err, "cannot use a container engine, so its containers cannot join; correct its endpoint, and launch weave again", "engine", kind.Name)
 		default:
@@ -34,7 +34,7 @@ func Open(cfg config.Config, continues bool, log *slog.Logger) (all Set, _ error
 	return all, nil
 }
 
-func (all Set) find(match func(*Engine) bool) *Engine {
+func (all Engines) find(match func(*Engine) bool) *Engine {
 	if i := slices.IndexFunc(all, match); i >= 0 {
 		return all[i]
 	}
@@ -42,20 +42,20 @@ func (all Set) find(match func(*Engine) bool) *Engine {
 }
 
 // Named returns the engine with this name, or nil if it is not in use.
-func (all Set) Named(name string) *Engine {
+func (all Engines) Named(name string) *Engine {
 	return all.find(func(e *Engine) bool { return e.Name == name })
 }
 
 // Of is like Named for the engine in a container's record. A network plugin does not reveal its engine, so that may be "".
-func (all Set) Of(name string) *Engine {
+func (all Engines) Of(name string) *Engine {
 	return all.find(func(e *Engine) bool { return e.Name == name || name == "" && e.RenamesPlugins })
 }
 
 // Leasing returns the engine that reveals its containers late, or nil.
-func (all Set) Leasing() *Engine { return all.find(func(e *Engine) bool { return e.Leases }) }
+func (all Engines) Leasing() *Engine { return all.find(func(e *Engine) bool { return e.Leases }) }
 
 // RestartCommand tells the user how to restart a container.
-func (all Set) RestartCommand(engine, name string) string {
+func (all Engines) RestartCommand(engine, name string) string {
 	if e := all.Of(engine); e != nil {
 		return "'" + e.Name + " restart " + name + "'"
 	}
@@ -64,7 +64,7 @@ func (all Set) RestartCommand(engine, name string) string {
 
 // Describe adds the engines and their problems to the host's description. An engine that was not requested by name is a problem only while
 // it has containers in the network.
-func (all Set) Describe(d *api.Description, containers func(engine string) []string) {
+func (all Engines) Describe(d *api.Description, containers func(engine string) []string) {
 	for _, e := range all {
 		s := e.state.Load()
 		missed := !s.connected && !s.optional && (!e.auto || len(containers(e.Name)) > 0)

@@ -18,10 +18,10 @@ func TestEngineWithoutItsFiles(t *testing.T) {
 	cfg.Engines.Docker = endpoint
 	board, log := failure.NewBoard(slog.New(slog.DiscardHandler))
 	defer board.Close()
-	if _, err := Open(cfg, false, log); err == nil {
+	if _, err := OpenEngines(cfg, false, log); err == nil {
 		t.Error("a first launch accepts the engine")
 	}
-	if all, err := Open(cfg, true, log); err != nil || len(all) != 0 || len(board.Texts()) != 1 {
+	if all, err := OpenEngines(cfg, true, log); err != nil || len(all) != 0 || len(board.Texts()) != 1 {
 		t.Errorf("a later start has the engines %v, the error %v and the problems %q", all, err, board.Texts())
 	}
 }

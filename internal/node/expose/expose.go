@@ -32,8 +32,8 @@ import (
 // OwnerID is the owner ID of the host's own addresses.
 const OwnerID = api.HostOwner
 
-// Config holds the settings and dependencies of an Exposure.
-type Config struct {
+// ExposureConfig holds the settings and dependencies of an Exposure.
+type ExposureConfig struct {
 	Addresses   config.AddressConfig
 	KeepSources bool // see runtime.Exposure
 	OnDemand    bool // commands and services may expose the host in the default network
@@ -42,9 +42,9 @@ type Config struct {
 	Records   *records.Records
 	Sequence  *attach.Sequence
 	Stack     hostnet.Stack
-	Allocator *allocator.Loop  // nil if addresses are not allocated
-	Subnets   *subnets.Subnets // likewise
-	Names     *names.Loop      // nil if names are not served
+	Allocator *allocator.Allocator // nil if addresses are not allocated
+	Subnets   *subnets.Subnets     // likewise
+	Names     *names.Server        // nil if names are not served
 	Catalogue Catalogue
 	PortsAt   func(netip.Addr) []ports.Port // returns the containers' interfaces that have an address
 	Log       *slog.Logger
@@ -59,7 +59,7 @@ type Catalogue interface {
 
 // Exposure manages the host's memberships of networks.
 type Exposure struct {
-	cfg      Config
+	cfg      ExposureConfig
 	view     atomic.Pointer[View]
 	onChange []func()
 	urgent   urgency
@@ -69,8 +69,8 @@ type Exposure struct {
 	restored bool
 }
 
-// Open takes over the result of Recall. It holds the segments of the host's interfaces, so that those outlive a restart.
-func Open(cfg Config, saved Saved) *Exposure {
+// OpenExposure takes over the result of Recall. It holds the segments of the host's interfaces, so that those outlive a restart.
+func OpenExposure(cfg ExposureConfig, saved Saved) *Exposure {
 	e := &Exposure{cfg: cfg, saved: saved, lock: semaphore.NewWeighted(1)}
 	e.view.Store(&View{})
 	all := saved.sorted()
@@ -297,7 +297,7 @@ func (e *Exposure) hide(ctx context.Context, m *membership, edit func(*state)) (
 // noAddress begins the errors of commands that need the host in the default network.
 const noAddress = "this host has no address on the network: "
 
-// Demand gives the host an address in the default network if it has none, and Config.OnDemand allows that.
+// Demand gives the host an address in the default network if it has none, and ExposureConfig.OnDemand allows that.
 func (e *Exposure) Demand(ctx context.Context) error {
 	switch {
 	case len(e.Exposed()) > 0 || !e.cfg.OnDemand:

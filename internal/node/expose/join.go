@@ -135,8 +135,8 @@ func (e *Exposure) hasName(m *membership, r dns.Record) bool {
 }
 
 // interfaceOf returns the interface with the wired addresses of a membership.
-func (e *Exposure) interfaceOf(m *membership, segment uint16, had []netip.Prefix) hostnet.Interface {
-	i := hostnet.Interface{Network: m.network, Segment: segment, Had: had, Open: m.Exposed, Forwards: m.served}
+func (e *Exposure) interfaceOf(m *membership, segment uint16, had []netip.Prefix) hostnet.HostInterface {
+	i := hostnet.HostInterface{Network: m.network, Segment: segment, Had: had, Open: m.Exposed, Forwards: m.served}
 	for _, at := range m.held() {
 		for _, p := range common(m.pool.dual([]netip.Prefix{at}), m.wired) {
 			i.Addresses = append(i.Addresses, runtime.Exposure{

@@ -41,8 +41,8 @@ type rig struct {
 	hostnet.Stack
 	*Exposure
 	t        *testing.T
-	base     Config
-	links    map[uint16]hostnet.Interface
+	base     ExposureConfig
+	links    map[uint16]hostnet.HostInterface
 	failing  string // a step
 	admitted []netip.Addr
 }
@@ -62,16 +62,16 @@ func openStore(t *testing.T) *store.Store {
 }
 
 func newRig(t *testing.T) *rig {
-	r := &rig{t: t, links: map[uint16]hostnet.Interface{}}
+	r := &rig{t: t, links: map[uint16]hostnet.HostInterface{}}
 	quiet := slog.New(slog.DiscardHandler)
-	addresses, err := config.ParseAddressFlags(config.AddressFlags{Range: config.DefaultRange})
+	cfg, err := config.ParseAddressFlags(config.AddressFlags{Range: config.DefaultRange})
 	must(t, err)
-	alone := &mesh.Loop{In: make(chan peer.Input, 256)}
+	alone := &mesh.Mesh{In: make(chan peer.Input, 256)}
 	alone.View.Store(&peer.View{})
 	others := openStore(t)
-	r.base = Config{
-		Addresses: addresses, Store: openStore(t), Stack: r, Log: quiet,
-		Allocator: allocator.Open(addresses, ipam.Config{Name: peer.Name{2, 1}}, others, alone, quiet),
+	r.base = ExposureConfig{
+		Addresses: cfg, Store: openStore(t), Stack: r, Log: quiet,
+		Allocator: allocator.OpenAllocator(cfg, ipam.Config{Name: peer.Name{2, 1}}, others, alone, quiet),
 		Catalogue: listed{all: networks.List{
 			{Name: "shop", Segment: 7, Subnet: netip.MustParsePrefix("10.9.1.0/24")},
 			{Name: "full", Segment: 8, Subnet: netip.MustParsePrefix("10.9.2.0/30")},
@@ -79,10 +79,10 @@ func newRig(t *testing.T) *rig {
 		PortsAt: func(netip.Addr) []ports.Port { return nil },
 	}
 	r.base.Subnets = &subnets.Subnets{
-		Range: addresses.Range, Addresses: r.base.Allocator, Reserved: netip.MustParsePrefix("10.9.2.0/30").Contains, Log: quiet,
+		Range: cfg.Range, Addresses: r.base.Allocator, Reserved: netip.MustParsePrefix("10.9.2.0/30").Contains, Log: quiet,
 		Endpoints: func() []ports.Port { return []ports.Port{{Endpoint: ports.Endpoint{Addresses: r.recorded()}}} },
 	}
-	r.base.Names, err = names.Open(t.Context(), names.Host{
+	r.base.Names, err = names.OpenServer(t.Context(), names.ServerConfig{
 		Name: peer.Name{2, 1}, Store: others, Mesh: alone, Log: quiet,
 		Cfg: config.NameConfig{Domain: "weave.local", Listen: netip.MustParseAddrPort("127.0.0.1:0")},
 	})
@@ -100,9 +100,9 @@ func newRig(t *testing.T) *rig {
 // restart opens a new Exposure on the saved state.
 func (r *rig) restart() {
 	c := &r.base
-	c.Records = records.Open(c.Store)
+	c.Records = records.OpenRecords(c.Store)
 	c.Sequence = &attach.Sequence{Roster: &attach.Roster{Records: c.Records, Names: c.Names}, Policy: r, Names: r}
-	r.Exposure = Open(*c, Recall(c.Store, r, c.Records, c.Log))
+	r.Exposure = OpenExposure(*c, Recall(c.Store, r, c.Records, c.Log))
 }
 
 func (r *rig) recorded() (all []netip.Prefix) {
@@ -134,12 +134,12 @@ func (r *rig) Register(ctx context.Context, owner string, _ *runtime.Container, 
 	return r.base.Names.Register(ctx, owner, r.base.Names.Qualify(list), at)
 }
 
-func (r *rig) Link(segment uint16) hostnet.Link {
-	return hostnet.Link{MAC: runtime.MAC{2, 1}, Addresses: r.links[segment].Prefixes()}
+func (r *rig) Link(segment uint16) hostnet.HostLink {
+	return hostnet.HostLink{MAC: runtime.MAC{2, 1}, Addresses: r.links[segment].Prefixes()}
 }
 
 // Set fails after it has set the addresses, like a kernel that refuses the rules.
-func (r *rig) Set(i hostnet.Interface) ([]string, error) {
+func (r *rig) Set(i hostnet.HostInterface) ([]string, error) {
 	had := r.Link(i.Segment).Addresses
 	for _, p := range runtime.Remove(i.Prefixes(), had) {
 		if !slices.Contains(r.admitted, p.Addr()) {

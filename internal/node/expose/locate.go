@@ -24,7 +24,7 @@ type Locator struct {
 	Addresses config.AddressConfig
 	Host      *Exposure
 	Stack     hostnet.Stack
-	Names     *names.Loop // nil if names are not served
+	Names     *names.Server // nil if names are not served
 	Catalogue Catalogue
 	Directory func() *directory.Directory
 }

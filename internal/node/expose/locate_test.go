@@ -52,14 +52,14 @@ func exposureIn(exposedIn ...string) *Proxy {
 	add("db", "one", "10.9.2.2/24")
 	add("db", "two", "10.9.3.2/24")
 	add("lone", "one", "10.32.0.1/12")
-	e := &Exposure{cfg: Config{Catalogue: listed{all: all}}}
+	e := &Exposure{cfg: ExposureConfig{Catalogue: listed{all: all}}}
 	var view View
 	view.Default.Addresses = []netip.Prefix{p("10.32.0.9/12")}
 	for _, name := range exposedIn {
 		view.Separate = append(view.Separate, Member{Network: name, Exposed: true})
 	}
 	e.view.Store(&view)
-	l := &Locator{Host: e, Stack: &hostnet.Kernel{}, Catalogue: e.cfg.Catalogue, Directory: func() *directory.Directory { return d }}
+	l := &Locator{Host: e, Stack: &hostnet.KernelStack{}, Catalogue: e.cfg.Catalogue, Directory: func() *directory.Directory { return d }}
 	return &Proxy{Programs: &Programs{Locator: l}}
 }
 

@@ -35,7 +35,7 @@ type pool interface {
 }
 
 // rangePool is the pool of the default network. The user asks for each address, and gives it names of its own.
-type rangePool struct{ *Config }
+type rangePool struct{ *ExposureConfig }
 
 func (p rangePool) source(places ...records.Place) *attach.FromRange {
 	return &attach.FromRange{Allocator: p.Allocator, Owner: OwnerID, Port: p.Stack.Link(0).Name, Places: places, Dual: p.dual}
@@ -101,7 +101,7 @@ func (r *reclaimed) Take(ctx context.Context) ([]netip.Prefix, error) {
 }
 
 // subnetPool is the pool of the separate networks. The host has an address in each subnet, and all have the same names.
-type subnetPool struct{ *Config }
+type subnetPool struct{ *ExposureConfig }
 
 func (p subnetPool) asked(m *membership, net networks.Network, req api.ExposeRequest) addition {
 	all := p.saved(m, net)[0]
@@ -114,7 +114,7 @@ func (p subnetPool) asked(m *membership, net networks.Network, req api.ExposeReq
 }
 
 func (p subnetPool) saved(m *membership, net networks.Network) []addition {
-	source := &perSubnet{cfg: p.Config, net: net, held: m.held(), checked: m.joined}
+	source := &perSubnet{cfg: p.ExposureConfig, net: net, held: m.held(), checked: m.joined}
 	source.FromSubnets = attach.FromSubnets{Subnets: p.Subnets, Had: m.Places.Addresses(), Wait: exposeTimeout}
 	return []addition{{source, m.namesAt(everywhere), func(s *state, got []netip.Prefix) { s.Places = placesOf(got) }}}
 }
@@ -129,7 +129,7 @@ func (p subnetPool) free(ctx context.Context, held []netip.Prefix) error {
 // be taken again while its judge is away.
 type perSubnet struct {
 	attach.FromSubnets
-	cfg     *Config
+	cfg     *ExposureConfig
 	net     networks.Network
 	held    []netip.Prefix
 	checked bool // held is from this run

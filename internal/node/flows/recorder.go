@@ -38,9 +38,9 @@ type Source interface {
 // Host holds the dependencies of a Recorder.
 type Host struct {
 	Source   Source
-	Policy   func(context.Context) (*filter.Document, error)                            // see policies.Loop.InForce
+	Policy   func(context.Context) (*filter.Document, error)                            // see policies.Enforcer.InForce
 	Owners   func(map[members.Place]bool, time.Time) map[members.Place]*filter.Endpoint // see members.Table.Owners
-	Outdated <-chan struct{}                                                            // see policies.Loop.Outdated
+	Outdated <-chan struct{}                                                            // see policies.Enforcer.Outdated
 	// Networks returns a function that names the network of a place.
 	Networks func() func(members.Place) string
 	// PodsDeny returns why Kubernetes network policies deny a flow, or "". It is nil outside a cluster.

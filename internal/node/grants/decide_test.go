@@ -66,7 +66,7 @@ func TestGrantsBySegment(t *testing.T) {
 }
 
 func TestReservations(t *testing.T) {
-	k := &Keeper{V6: netip.MustParsePrefix("fd00::/64")}
+	k := &Granter{V6: netip.MustParsePrefix("fd00::/64")}
 	if got := k.accompanied(netip.MustParsePrefix("fd00::a2f:64/128")); got.String() != "10.47.0.100/32" {
 		t.Errorf("the IPv6 address accompanies %v", got)
 	}

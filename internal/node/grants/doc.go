@@ -16,5 +16,5 @@
 // Reservations do not travel that way, because an endpoint ends with its interface and soon after its host. Two hosts exchange their lists by a
 // call after each change and when they meet, unless both are empty. Each saves the other's until that host is removed.
 //
-// A Keeper is safe for concurrent use.
+// A Granter is safe for concurrent use.
 package grants

@@ -33,7 +33,7 @@ type told struct {
 }
 
 // Operations returns the operation that other hosts call.
-func (k *Keeper) Operations() []api.Handler {
+func (k *Granter) Operations() []api.Handler {
 	return []api.Handler{exchangeLists.By(func(ctx context.Context, theirs list) (list, error) {
 		if err := theirs.check(); err != nil {
 			return list{}, err
@@ -45,7 +45,7 @@ func (k *Keeper) Operations() []api.Handler {
 
 // tell exchanges lists with the hosts that may have an outdated one, and reports whether all have answered. It drops the lists of hosts
 // that will not return.
-func (k *Keeper) tell(ctx context.Context) (complete bool) {
+func (k *Granter) tell(ctx context.Context) (complete bool) {
 	t := &k.telling
 	if !t.ready.Load() {
 		return false
@@ -94,7 +94,7 @@ func (k *Keeper) tell(ctx context.Context) (complete bool) {
 	return complete
 }
 
-func (k *Keeper) exchange(ctx context.Context, host peer.Name, own list) error {
+func (k *Granter) exchange(ctx context.Context, host peer.Name, own list) error {
 	limited, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	theirs, err := calls.Ask(limited, k.Calls, host, exchangeLists, own)

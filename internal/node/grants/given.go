@@ -33,7 +33,7 @@ type given struct {
 }
 
 // noteGiven updates the members within some subnets. It keeps those of a host that is away.
-func (k *Keeper) noteGiven(now time.Time, within []netip.Prefix) {
+func (k *Granter) noteGiven(now time.Time, within []netip.Prefix) {
 	all := k.membersIn(within)
 	missed := map[netip.Addr]time.Time{}
 	v := k.View()
@@ -64,7 +64,7 @@ func (k *Keeper) noteGiven(now time.Time, within []netip.Prefix) {
 }
 
 // membersIn returns the members that have an address in some subnets now.
-func (k *Keeper) membersIn(within []netip.Prefix) map[netip.Addr]member {
+func (k *Granter) membersIn(within []netip.Prefix) map[netip.Addr]member {
 	all := map[netip.Addr]member{}
 	if len(within) == 0 {
 		return all

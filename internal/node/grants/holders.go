@@ -24,7 +24,7 @@ type holder struct {
 func labelled(c runtime.Container) bool { return c.Labels[runtime.LabelAllow] != "" }
 
 // holders returns the attached holders, without their grants.
-func (k *Keeper) holders() (list []*holder) {
+func (k *Granter) holders() (list []*holder) {
 	byOwner := map[string]*holder{}
 	for _, p := range k.Ports.All() {
 		h, known := byOwner[p.OwnerID()]
@@ -45,7 +45,7 @@ func (k *Keeper) holders() (list []*holder) {
 }
 
 // holder reads the labels of the containers in an owner's namespace.
-func (k *Keeper) holder(owner string) *holder {
+func (k *Granter) holder(owner string) *holder {
 	all := k.Members(owner)
 	h := &holder{owner: owner, name: owner[:min(len(owner), records.ShownID)]}
 	if len(all) > 0 {

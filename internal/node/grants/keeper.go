@@ -29,14 +29,14 @@ const (
 	passPause  = 100 * time.Millisecond // between two passes, which read all members
 )
 
-// Allocator is what a Keeper needs of the allocator; see allocator.Loop.
+// Allocator is what a Granter needs of the allocator; see allocator.Allocator.
 type Allocator interface {
 	Send(context.Context, ipam.Input) error
 	View() *ipam.View
 }
 
-// Config holds the dependencies of a Keeper.
-type Config struct {
+// GrantsConfig holds the dependencies of a Granter.
+type GrantsConfig struct {
 	Store     *store.Store
 	Records   *records.Records
 	Ports     *ports.Ports
@@ -51,9 +51,9 @@ type Config struct {
 	Log       *slog.Logger
 }
 
-// A Keeper keeps the grants of this host's ports, and the reservations of all hosts.
-type Keeper struct {
-	Config
+// A Granter keeps the grants of this host's ports, and the reservations of all hosts.
+type Granter struct {
+	GrantsConfig
 	wake     chan struct{}
 	active   atomic.Bool // this host has a container with the label, or a grant
 	problems atomic.Pointer[[]string]
@@ -65,9 +65,9 @@ type Keeper struct {
 	guests map[string][]label // see labels
 }
 
-// Open restores the other hosts' reservations.
-func Open(cfg Config) *Keeper {
-	k := &Keeper{Config: cfg, wake: make(chan struct{}, 1)}
+// OpenGranter restores the other hosts' reservations.
+func OpenGranter(cfg GrantsConfig) *Granter {
+	k := &Granter{GrantsConfig: cfg, wake: make(chan struct{}, 1)}
 	if text, saved := k.Store.Get(keyGiven); saved && json.Unmarshal(text, &k.given.members) != nil {
 		k.given.members = nil
 	}
@@ -78,24 +78,24 @@ func Open(cfg Config) *Keeper {
 }
 
 // Wake announces a change of this host's containers, or of the reachable hosts. It does not block.
-func (k *Keeper) Wake() { queue.Wake(k.wake) }
+func (k *Granter) Wake() { queue.Wake(k.wake) }
 
 // WakeHolders announces a change of the members or the zones. It does not block.
-func (k *Keeper) WakeHolders() {
+func (k *Granter) WakeHolders() {
 	if k.active.Load() {
 		k.Wake()
 	}
 }
 
 // Start puts the reservations in force. It must be called once the allocator runs, and before it is asked for an address.
-func (k *Keeper) Start(ctx context.Context) {
+func (k *Granter) Start(ctx context.Context) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.reserveOwn(ctx, k.labels(nil), k.Zones())
 }
 
 // Run follows changes until ctx ends. Calls must work by then.
-func (k *Keeper) Run(ctx context.Context) error {
+func (k *Granter) Run(ctx context.Context) error {
 	k.telling.ready.Store(true)
 	for ctx.Err() == nil {
 		var retry <-chan time.Time
@@ -115,7 +115,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 
 // Expect checks the label of a container that is about to take its addresses, and keeps this host from choosing its entries until done is
 // called.
-func (k *Keeper) Expect(ctx context.Context, c runtime.Container) (done func(), err error) {
+func (k *Granter) Expect(ctx context.Context, c runtime.Container) (done func(), err error) {
 	entries, err := runtime.AllowedBy(c.Labels)
 	if err != nil {
 		return func() {}, api.Invalid(err.Error())
@@ -134,7 +134,7 @@ func (k *Keeper) Expect(ctx context.Context, c runtime.Container) (done func(), 
 }
 
 // Settle returns once a container's label is in force, and the other hosts have had their time to learn of it.
-func (k *Keeper) Settle(ctx context.Context, c runtime.Container) {
+func (k *Granter) Settle(ctx context.Context, c runtime.Container) {
 	if labelled(c) {
 		k.pass(ctx)
 		k.tell(ctx)
@@ -143,7 +143,7 @@ func (k *Keeper) Settle(ctx context.Context, c runtime.Container) {
 }
 
 // pass brings the grants and this host's reservations up to date. It reports false if it must be repeated even without a change.
-func (k *Keeper) pass(ctx context.Context) (settled bool) {
+func (k *Granter) pass(ctx context.Context) (settled bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	holders := k.holders()
@@ -180,7 +180,7 @@ func (k *Keeper) pass(ctx context.Context) (settled bool) {
 }
 
 // grant admits a holder's grants to the policy, and then opens its guards.
-func (k *Keeper) grant(ctx context.Context, h *holder) error {
+func (k *Granter) grant(ctx context.Context, h *holder) error {
 	granted := func(p ports.Port) []netip.Prefix { return h.grants[p.Segment] }
 	if !slices.ContainsFunc(k.Ports.Of(h.owner), func(p ports.Port) bool { return !slices.Equal(p.Allowed, granted(p)) }) {
 		return nil
@@ -189,14 +189,14 @@ func (k *Keeper) grant(ctx context.Context, h *holder) error {
 }
 
 // guard replaces what the guards of a holder's ports let pass.
-func (k *Keeper) guard(h *holder, allowed func(ports.Port) []netip.Prefix) {
+func (k *Granter) guard(h *holder, allowed func(ports.Port) []netip.Prefix) {
 	if err := k.Ports.Allow(h.owner, allowed); err != nil {
 		k.Log.Warn("cannot update a port's guard against forged addresses", "container", h.name, "err", err)
 	}
 }
 
 // report replaces the problems of labels, and logs the new ones.
-func (k *Keeper) report(problems []string) {
+func (k *Granter) report(problems []string) {
 	had := *k.problems.Swap(&problems)
 	for _, text := range problems {
 		if !slices.Contains(had, text) {
@@ -209,7 +209,7 @@ func (k *Keeper) report(problems []string) {
 const lasting = 3
 
 // Describe adds the labels that do not hold, and the containers whose frames the guards keep dropping.
-func (k *Keeper) Describe(_ context.Context, d *api.Description) {
+func (k *Granter) Describe(_ context.Context, d *api.Description) {
 	d.AddProblems(api.ProblemGuard, *k.problems.Load()...)
 	for _, f := range k.Ports.Forgers() {
 		if f.Forgery.Steps >= lasting {
@@ -219,7 +219,7 @@ func (k *Keeper) Describe(_ context.Context, d *api.Description) {
 }
 
 // explain returns the rest of a forger's problem.
-func (k *Keeper) explain(f ports.Forger) string {
+func (k *Granter) explain(f ports.Forger) string {
 	switch macs := f.Forgery.MACs; {
 	case len(macs) > 0:
 		return fmt.Sprintf(", which sends from the MAC address %s in place of %s: %s", macs[0], f.Port.MAC, api.OwnMACRemedy)

@@ -16,7 +16,7 @@ type label struct {
 	Owner, Name, Value string
 }
 
-func (k *Keeper) loadGuests() {
+func (k *Granter) loadGuests() {
 	k.guests = map[string][]label{}
 	store.Load(k.Store, prefixGuests, func(owner string, list []label) bool {
 		k.guests[owner] = list
@@ -26,7 +26,7 @@ func (k *Keeper) loadGuests() {
 
 // labels returns the labels of all containers that run or may start again, sorted. A container in another's namespace has no record, so its
 // label is saved until that owner is removed, or until a container of the same name brings another. k.mu must be held.
-func (k *Keeper) labels(holders []*holder) (all []label) {
+func (k *Granter) labels(holders []*holder) (all []label) {
 	for _, h := range holders {
 		k.noteGuests(h)
 		for _, c := range h.labelled {
@@ -53,7 +53,7 @@ func (k *Keeper) labels(holders []*holder) (all []label) {
 }
 
 // noteGuests saves the labels of the containers that run beside a holder's owner.
-func (k *Keeper) noteGuests(h *holder) {
+func (k *Granter) noteGuests(h *holder) {
 	for _, c := range h.labelled {
 		now := label{h.owner, c.Name, c.Labels[runtime.LabelAllow]}
 		list := k.guests[h.owner]

@@ -59,7 +59,7 @@ type book struct {
 	all      []netip.Prefix           // of these three
 }
 
-func (k *Keeper) loadBook() {
+func (k *Granter) loadBook() {
 	b := &k.book
 	b.own.Incarnation = k.View().Self.Incarnation
 	b.others = map[peer.Name]list{}
@@ -75,7 +75,7 @@ func (k *Keeper) loadBook() {
 }
 
 // change changes the book, and then tells the allocator.
-func (k *Keeper) change(ctx context.Context, change func(*book)) {
+func (k *Granter) change(ctx context.Context, change func(*book)) {
 	b := &k.book
 	b.changing.Lock()
 	defer b.changing.Unlock()
@@ -102,21 +102,21 @@ func (k *Keeper) change(ctx context.Context, change func(*book)) {
 func (b *book) lists() []list { return slices.AppendSeq([]list{b.own}, maps.Values(b.others)) }
 
 // ownList returns this host's list.
-func (k *Keeper) ownList() list {
+func (k *Granter) ownList() list {
 	k.book.mu.Lock()
 	defer k.book.mu.Unlock()
 	return k.book.own
 }
 
 // Reserves reports whether an address must not be chosen for a container that asks for any.
-func (k *Keeper) Reserves(a netip.Addr) bool {
+func (k *Granter) Reserves(a netip.Addr) bool {
 	k.book.mu.Lock()
 	defer k.book.mu.Unlock()
 	return contains(k.book.all, a)
 }
 
 // Refusal returns an error if a label has reserved an address against those who ask for it.
-func (k *Keeper) Refusal(a netip.Addr) error {
+func (k *Granter) Refusal(a netip.Addr) error {
 	k.book.mu.Lock()
 	defer k.book.mu.Unlock()
 	for _, l := range k.book.lists() {
@@ -130,7 +130,7 @@ func (k *Keeper) Refusal(a netip.Addr) error {
 }
 
 // reservationsOf returns the reservations of some labels, one for each subnet.
-func (k *Keeper) reservationsOf(labels []label, zones []Zone) (all []reservation) {
+func (k *Granter) reservationsOf(labels []label, zones []Zone) (all []reservation) {
 	seen := map[netip.Prefix]bool{}
 	for _, l := range labels {
 		entries, _ := runtime.AllowedBy(map[string]string{runtime.LabelAllow: l.Value}) // a holder reports the error
@@ -148,7 +148,7 @@ func (k *Keeper) reservationsOf(labels []label, zones []Zone) (all []reservation
 }
 
 // accompanied returns the IPv4 addresses whose holders get those of an entry as well, if any. It is the inverse of ipam.V6.
-func (k *Keeper) accompanied(entry netip.Prefix) netip.Prefix {
+func (k *Granter) accompanied(entry netip.Prefix) netip.Prefix {
 	if !k.V6.IsValid() || !runtime.Covers(netip.PrefixFrom(k.V6.Addr(), 96), entry) {
 		return netip.Prefix{}
 	}
@@ -156,7 +156,7 @@ func (k *Keeper) accompanied(entry netip.Prefix) netip.Prefix {
 }
 
 // reserveOwn replaces this host's list, and returns its problems. k.mu must be held.
-func (k *Keeper) reserveOwn(ctx context.Context, labels []label, zones []Zone) (problems []string) {
+func (k *Granter) reserveOwn(ctx context.Context, labels []label, zones []Zone) (problems []string) {
 	reserved := k.reservationsOf(labels, zones)
 	if len(reserved) > maxReservations {
 		problems = append(problems, fmt.Sprintf("weave may allocate %s to another container: the labels %s of a host reserve at most %d entries; join addresses to subnets",
@@ -183,7 +183,7 @@ func (k *Keeper) reserveOwn(ctx context.Context, labels []label, zones []Zone) (
 }
 
 // adopt replaces another host's list, unless that is newer.
-func (k *Keeper) adopt(ctx context.Context, host peer.Name, l list) {
+func (k *Granter) adopt(ctx context.Context, host peer.Name, l list) {
 	k.change(ctx, func(b *book) {
 		had := b.others[host]
 		if had.Incarnation == l.Incarnation && had.Version > l.Version {
@@ -199,7 +199,7 @@ func (k *Keeper) adopt(ctx context.Context, host peer.Name, l list) {
 }
 
 // listOf returns another host's list.
-func (k *Keeper) listOf(host peer.Name) list {
+func (k *Granter) listOf(host peer.Name) list {
 	k.book.mu.Lock()
 	defer k.book.mu.Unlock()
 	return k.book.others[host]

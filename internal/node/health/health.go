@@ -22,7 +22,7 @@ import (
 const healthPrefix = "health/"
 
 const (
-	// startTimeout is how long a container stays names.New if its engine cannot be asked. An engine runs hooks and plugins before the
+	// startTimeout is how long a container stays names.HealthNew if its engine cannot be asked. An engine runs hooks and plugins before the
 	// start, and reveals a health check only after it.
 	startTimeout = time.Second
 	// slowestStart is how long such a start may take on a busy host.
@@ -31,8 +31,8 @@ const (
 	killTimeout = 2 * time.Second
 )
 
-// Checks reads the results of health checks from an engine's files, for an engine that may have no service to report them.
-type Checks interface {
+// HealthChecks reads the results of health checks from an engine's files, for an engine that may have no service to report them.
+type HealthChecks interface {
 	// Dir returns the directory with a container's results, or "".
 	Dir(runtime.Container) string
 	// Read returns the latest result in a directory, or "" before the first check.
@@ -45,7 +45,7 @@ type Checks interface {
 // condition is what is known about the health of a container. The zero value is that of a fit one.
 type condition struct {
 	Health runtime.Health `json:",omitempty"` // as last read; "" in place of Healthy and Unchecked
-	Dir    string         `json:",omitempty"` // see Checks
+	Dir    string         `json:",omitempty"` // see HealthChecks
 
 	passed    bool      // its health was last read as Healthy
 	fresh     bool      // its engine is still starting it
@@ -58,7 +58,7 @@ func (k condition) health() string {
 	case !k.signalled.IsZero():
 		return string(runtime.Stopping)
 	case k.Health == "" && k.fresh:
-		return names.New
+		return names.HealthNew
 	}
 	return string(k.Health)
 }
@@ -76,7 +76,7 @@ func (k *condition) read(h runtime.Health) {
 }
 
 // see takes over what an engine, its hook or its plugin says about a container.
-func (k *condition) see(c runtime.Container, checks Checks) {
+func (k *condition) see(c runtime.Container, checks HealthChecks) {
 	k.read(c.Health)
 	k.Dir = cmp.Or(checks.Dir(c), k.Dir)
 	if c.Started.After(k.signalled) {
@@ -84,19 +84,19 @@ func (k *condition) see(c runtime.Container, checks Checks) {
 	}
 }
 
-// Config holds the dependencies of a Monitor.
-type Config struct {
+// HealthConfig holds the dependencies of a HealthMonitor.
+type HealthConfig struct {
 	Store     *store.Store
 	Records   *records.Records
-	Residents *residents.Table
+	Residents *residents.Residents
 	Ports     *ports.Ports
-	Engines   engines.Set
-	Checks    Checks
+	Engines   engines.Engines
+	Checks    HealthChecks
 }
 
-// A Monitor holds the conditions of the containers that have a record, or run in an attached namespace.
-type Monitor struct {
-	Config
+// A HealthMonitor holds the conditions of the containers that have a record, or run in an attached namespace.
+type HealthMonitor struct {
+	HealthConfig
 	onChange []func(ctx context.Context, id string) error
 	running  sync.WaitGroup // counts the goroutines of later
 
@@ -106,9 +106,9 @@ type Monitor struct {
 	waiting []func(context.Context) // for Run
 }
 
-// Open restores the conditions of the containers that are still attached.
-func Open(cfg Config) *Monitor {
-	m := &Monitor{Config: cfg, of: map[string]condition{}}
+// OpenHealth restores the conditions of the containers that are still attached.
+func OpenHealth(cfg HealthConfig) *HealthMonitor {
+	m := &HealthMonitor{HealthConfig: cfg, of: map[string]condition{}}
 	store.Load(m.Store, healthPrefix, func(id string, k condition) bool {
 		if r, _ := m.Records.Get(id); !m.Ports.Has(r.Owner) && m.Residents.OwnerOf(id) == "" {
 			return false
@@ -134,12 +134,12 @@ func Open(cfg Config) *Monitor {
 }
 
 // OnChange subscribes to the changes of ForNames and State. f may fail only when its context ends. OnChange must be called before Run.
-func (m *Monitor) OnChange(f func(ctx context.Context, id string) error) {
+func (m *HealthMonitor) OnChange(f func(ctx context.Context, id string) error) {
 	m.onChange = append(m.onChange, f)
 }
 
 // Run runs the functions given to later, until ctx ends.
-func (m *Monitor) Run(ctx context.Context) error {
+func (m *HealthMonitor) Run(ctx context.Context) error {
 	m.mu.Lock()
 	m.ctx = ctx
 	for _, do := range m.waiting {
@@ -156,7 +156,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 }
 
 // later runs do in the background. Its callers cannot wait for an engine: they receive its events, or it waits for them.
-func (m *Monitor) later(do func(context.Context)) {
+func (m *HealthMonitor) later(do func(context.Context)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if ctx := m.ctx; ctx != nil {
@@ -166,34 +166,34 @@ func (m *Monitor) later(do func(context.Context)) {
 	}
 }
 
-// ForNames implements names.Host.HealthOf.
-func (m *Monitor) ForNames(id string) string { return m.combined(id) }
+// ForNames implements names.ServerConfig.HealthOf.
+func (m *HealthMonitor) ForNames(id string) string { return m.combined(id) }
 
 // Of returns the api.Interface.Health of a container.
-func (m *Monitor) Of(id string) string { return names.Shown(m.combined(id)) }
+func (m *HealthMonitor) Of(id string) string { return names.ShownHealth(m.combined(id)) }
 
 // Healthy returns the api.Interface.Healthy of a container.
-func (m *Monitor) Healthy(id string) bool {
+func (m *HealthMonitor) Healthy(id string) bool {
 	passed := func(r left.Resident) bool { return m.conditionOf(r.ID).passed }
 	return m.combined(id) == "" && (m.conditionOf(id).passed || slices.ContainsFunc(m.podMates(id), passed))
 }
 
 // State is like ForNames, but tells the two kinds of fit containers apart.
-func (m *Monitor) State(id string) string {
+func (m *HealthMonitor) State(id string) string {
 	if m.Healthy(id) {
 		return string(runtime.Healthy)
 	}
 	return cmp.Or(m.combined(id), string(runtime.Unchecked))
 }
 
-func (m *Monitor) conditionOf(id string) condition {
+func (m *HealthMonitor) conditionOf(id string) condition {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.of[id]
 }
 
 // setCondition changes and saves a container's condition, and returns it as it was and as it is. Only an attached container has one.
-func (m *Monitor) setCondition(id string, change func(*condition)) (was, now condition) {
+func (m *HealthMonitor) setCondition(id string, change func(*condition)) (was, now condition) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	was = m.of[id]
@@ -217,7 +217,7 @@ func (m *Monitor) setCondition(id string, change func(*condition)) (was, now con
 }
 
 // change is like setCondition, and tells the subscribers.
-func (m *Monitor) change(ctx context.Context, id string, change func(*condition)) {
+func (m *HealthMonitor) change(ctx context.Context, id string, change func(*condition)) {
 	was, now := m.setCondition(id, change)
 	if now.Dir != was.Dir {
 		m.later(func(ctx context.Context) { m.watchCheck(ctx, id) })
@@ -228,17 +228,17 @@ func (m *Monitor) change(ctx context.Context, id string, change func(*condition)
 }
 
 // Forget deletes the condition of a container that has ended.
-func (m *Monitor) Forget(id string) {
+func (m *HealthMonitor) Forget(id string) {
 	m.setCondition(id, func(k *condition) { *k = condition{} })
 }
 
 // Note takes over the health of a container that its engine has just described.
-func (m *Monitor) Note(ctx context.Context, c runtime.Container) {
+func (m *HealthMonitor) Note(ctx context.Context, c runtime.Container) {
 	m.change(ctx, c.ID, func(k *condition) { k.see(c, m.Checks); k.fresh = false })
 }
 
 // Hooked notes the files of a container that its engine's hook describes. A plugin does not learn them.
-func (m *Monitor) Hooked(c runtime.Container) {
+func (m *HealthMonitor) Hooked(c runtime.Container) {
 	if !c.Running {
 		return
 	}
@@ -248,7 +248,7 @@ func (m *Monitor) Hooked(c runtime.Container) {
 // Begin sets the health with which a container's first names are registered. The caller must call registered afterwards. That reads
 // the health again, because c may be older than an event that came before the container had a record. If the engine is still starting
 // the container, started is called once that is over. If the engine cannot tell, started is called again at growing intervals.
-func (m *Monitor) Begin(c runtime.Container, started func(ctx context.Context, id string)) (registered func()) {
+func (m *HealthMonitor) Begin(c runtime.Container, started func(ctx context.Context, id string)) (registered func()) {
 	e := m.Engines.Of(c.Engine)
 	m.setCondition(c.ID, func(k *condition) {
 		*k = condition{Dir: k.Dir, fresh: c.Health == "" && e != nil && runtime.IsEngineID(c.ID)}
@@ -276,7 +276,7 @@ func (m *Monitor) Begin(c runtime.Container, started func(ctx context.Context, i
 
 // Check reads a container's health after an event. A container that has got its stop signal is Stopping until it ends, or until it
 // is clear that the engine does not kill it.
-func (m *Monitor) Check(e *engines.Engine, ev runtime.Event) {
+func (m *HealthMonitor) Check(e *engines.Engine, ev runtime.Event) {
 	if !m.attached(ev.ID) {
 		return
 	}
@@ -297,7 +297,7 @@ func (m *Monitor) Check(e *engines.Engine, ev runtime.Event) {
 }
 
 // inspect reads a container's health from its engine. It returns the container, which is not Running if the engine does not answer.
-func (m *Monitor) inspect(ctx context.Context, e *engines.Engine, id string) runtime.Container {
+func (m *HealthMonitor) inspect(ctx context.Context, e *engines.Engine, id string) runtime.Container {
 	release, err := m.Records.Hold(ctx, "health "+id) // or an older result could be applied last
 	if err != nil {
 		return runtime.Container{}
@@ -311,7 +311,7 @@ func (m *Monitor) inspect(ctx context.Context, e *engines.Engine, id string) run
 }
 
 // watchCheck follows a container's health check in its engine's files, if it has any.
-func (m *Monitor) watchCheck(ctx context.Context, id string) {
+func (m *HealthMonitor) watchCheck(ctx context.Context, id string) {
 	if dir := m.conditionOf(id).Dir; dir != "" {
 		m.Checks.Watch(ctx, dir, func(id string) { m.later(func(ctx context.Context) { m.readCheck(ctx, id) }) })
 		m.readCheck(ctx, id)
@@ -319,7 +319,7 @@ func (m *Monitor) watchCheck(ctx context.Context, id string) {
 }
 
 // readCheck reads the status of a container's health check from its engine's file. The file does not show a pause.
-func (m *Monitor) readCheck(ctx context.Context, id string) {
+func (m *HealthMonitor) readCheck(ctx context.Context, id string) {
 	release, err := m.Records.Hold(ctx, "health "+id)
 	if err != nil {
 		return
@@ -336,7 +336,7 @@ func (m *Monitor) readCheck(ctx context.Context, id string) {
 }
 
 // ForgetPauses ends the pauses of an engine's containers. Without its service they could be resumed unnoticed.
-func (m *Monitor) ForgetPauses(ctx context.Context, e *engines.Engine) {
+func (m *HealthMonitor) ForgetPauses(ctx context.Context, e *engines.Engine) {
 	ids := m.Records.OfEngine(e.Name)
 	for _, r := range m.Residents.All() {
 		if r.Engine == e.Name {
@@ -352,6 +352,6 @@ func (m *Monitor) ForgetPauses(ctx context.Context, e *engines.Engine) {
 }
 
 // Last returns the health that was last read of a container.
-func (m *Monitor) Last(id string) runtime.Health {
+func (m *HealthMonitor) Last(id string) runtime.Health {
 	return cmp.Or(m.conditionOf(id).Health, runtime.Unchecked)
 }

@@ -25,7 +25,7 @@ func (e *oneEngine) Inspect(context.Context, string) (runtime.Container, error) 
 }
 
 // noChecks is for containers without files.
-type noChecks struct{ Checks }
+type noChecks struct{ HealthChecks }
 
 func (noChecks) Dir(runtime.Container) string { return "" }
 
@@ -37,7 +37,7 @@ func TestHealthFollowsTheEngine(t *testing.T) {
 		c := &oneEngine{ID: id, Running: true, Health: runtime.Healthy, StopSignal: 15, StopTimeout: time.Minute}
 		e, events := nodetest.Podman(t, c)
 		b.Records.Put(id, records.Record{})
-		m := Open(Config{Store: b.Store, Records: b.Records, Ports: b.Ports, Engines: engines.Set{e}, Checks: noChecks{}})
+		m := OpenHealth(HealthConfig{Store: b.Store, Records: b.Records, Ports: b.Ports, Engines: engines.Engines{e}, Checks: noChecks{}})
 		nodetest.Run(t, m.Run)
 		started := func(context.Context, string) {}
 		is := func(after time.Duration, what string, want runtime.Health) {
@@ -53,7 +53,7 @@ func TestHealthFollowsTheEngine(t *testing.T) {
 		}
 
 		m.Begin(runtime.Container{ID: id}, started)()
-		is(startTimeout/2, "from a hook, without a service", names.New)
+		is(startTimeout/2, "from a hook, without a service", names.HealthNew)
 		is(startTimeout, "without a check", "")
 		events <- runtime.Event{Change: runtime.Watching}
 		<-e.Reached()

@@ -14,9 +14,9 @@ var spreading = []runtime.Health{runtime.Unhealthy, runtime.Paused, runtime.Star
 
 // combined returns the health of a container or owner together with the other containers of its pod. A pod in which only the infra
 // container runs serves nothing, so it counts as starting.
-func (m *Monitor) combined(id string) string {
+func (m *HealthMonitor) combined(id string) string {
 	own := m.conditionOf(id).health()
-	if own != "" && own != names.New {
+	if own != "" && own != names.HealthNew {
 		return own
 	}
 	if m.Residents.Incomplete(id) {
@@ -35,7 +35,7 @@ func (m *Monitor) combined(id string) string {
 }
 
 // podMates returns the other containers in the pod of a container or owner. Those that merely share a namespace have none.
-func (m *Monitor) podMates(id string) []left.Resident {
+func (m *HealthMonitor) podMates(id string) []left.Resident {
 	others := m.Residents.Beside(id)
 	if r, _ := m.Residents.Get(id); r.Infra || slices.ContainsFunc(others, func(r left.Resident) bool { return r.Infra }) {
 		return others
@@ -44,13 +44,13 @@ func (m *Monitor) podMates(id string) []left.Resident {
 }
 
 // HasCheck reports whether a container's files show that it has a health check.
-func (m *Monitor) HasCheck(c runtime.Container) bool {
+func (m *HealthMonitor) HasCheck(c runtime.Container) bool {
 	dir := m.Checks.Dir(c)
 	return dir != "" && m.Checks.Read(dir) != ""
 }
 
 // announce tells the subscribers that the health of containers or owners may have changed.
-func (m *Monitor) announce(ctx context.Context, ids ...string) {
+func (m *HealthMonitor) announce(ctx context.Context, ids ...string) {
 	for _, id := range ids {
 		for _, f := range m.onChange {
 			_ = f(ctx, id)
@@ -59,7 +59,7 @@ func (m *Monitor) announce(ctx context.Context, ids ...string) {
 }
 
 // household returns the ID of a container, those of the others in its namespace, and that of their owner.
-func (m *Monitor) household(id string) []string {
+func (m *HealthMonitor) household(id string) []string {
 	ids := []string{id}
 	for _, r := range m.Residents.Beside(id) {
 		ids = append(ids, r.ID)
@@ -71,7 +71,7 @@ func (m *Monitor) household(id string) []string {
 }
 
 // attached reports whether a container has a record, or runs in an attached namespace.
-func (m *Monitor) attached(id string) bool {
+func (m *HealthMonitor) attached(id string) bool {
 	_, recorded := m.Records.Get(id)
 	return recorded || m.Residents.OwnerOf(id) != ""
 }

@@ -18,7 +18,7 @@ const dumpAttempts = 5
 
 // endBypasses ends the connections that the kernel still forwards from ports which have since been opened with a PROXY header. Address
 // translation outlives its rule, so a client that connected earlier could write its own header. forwarded lists the rules that remain.
-func (k *Kernel) endBypasses(list []Port, forwarded []runtime.Forwarding) error {
+func (k *KernelStack) endBypasses(list []HostPort, forwarded []runtime.Forwarding) error {
 	filter := bypasses{forwarded: forwarded, local: isLocal}
 	open := map[netip.AddrPort]bool{}
 	for _, p := range list {

@@ -14,7 +14,7 @@ func tcpPort(at, target string) runtime.Forwarding {
 
 // The kernel gets no port with a PROXY header, and the relay has it on all of its addresses.
 func TestSplitPorts(t *testing.T) {
-	forwarded, relayed := splitPorts([]Port{
+	forwarded, relayed := splitPorts([]HostPort{
 		{Forwarding: tcpPort("0.0.0.0:80", "10.32.0.5:80"), ProxyProtocol: true},
 		{Forwarding: tcpPort("0.0.0.0:81", "10.32.0.5:81")},
 	})

@@ -23,17 +23,17 @@ type relayKey struct {
 	proxied bool // a port that gains or loses the PROXY header is opened anew, which ends its connections
 }
 
-func keyOf(p Port) relayKey { return relayKey{p.Proto, p.At, p.ProxyProtocol} }
+func keyOf(p HostPort) relayKey { return relayKey{p.Proto, p.At, p.ProxyProtocol} }
 
 // A listenFunc begins to relay one port.
-type listenFunc func(Port) (*overlay.Forward, error)
+type listenFunc func(HostPort) (*overlay.Forward, error)
 
 func newRelayedPorts(listen listenFunc) *relayedPorts {
 	return &relayedPorts{listen: listen, open: map[relayKey]*overlay.Forward{}}
 }
 
 // forward relays exactly these ports. If a port fails on several addresses, only the first error is returned.
-func (u *relayedPorts) forward(list []Port) error {
+func (u *relayedPorts) forward(list []HostPort) error {
 	wanted := make(map[relayKey]bool, len(list))
 	reported := map[relayKey]bool{}
 	for _, f := range list {
@@ -67,7 +67,7 @@ func lacksIPv6(at netip.Addr, err error) bool {
 
 // splitPorts separates the ports that the kernel forwards from those that this process relays. The kernel can neither write a PROXY header
 // nor forward from or to loopback addresses. A wildcard port that it forwards is therefore in both lists.
-func splitPorts(list []Port) (forwarded []runtime.Forwarding, relayed []Port) {
+func splitPorts(list []HostPort) (forwarded []runtime.Forwarding, relayed []HostPort) {
 	both := map[relayKey][]netip.AddrPort{} // targets of both families, since localhost may resolve to either
 	for _, p := range list {
 		if p.At.Addr().IsUnspecified() && !p.ProxyProtocol {

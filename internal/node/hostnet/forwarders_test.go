@@ -9,8 +9,8 @@ import (
 
 // The kernel cannot forward loopback addresses, so they are relayed, for clients of either family. So is a port that asks for it.
 func TestSplitLoopback(t *testing.T) {
-	port := func(at, target string) Port { return Port{Forwarding: tcpPort(at, target)} }
-	forwarded, relayed := splitPorts([]Port{
+	port := func(at, target string) HostPort { return HostPort{Forwarding: tcpPort(at, target)} }
+	forwarded, relayed := splitPorts([]HostPort{
 		port("0.0.0.0:8080", "10.32.0.5:80"),
 		port("[::]:8080", "[fd00::5]:80"),
 		port("192.168.1.1:8081", "10.32.0.5:80"),

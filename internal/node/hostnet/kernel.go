@@ -28,9 +28,9 @@ import (
 // underlayInterval is how often the routes to sites are checked against the peers' addresses.
 const underlayInterval = 3 * time.Second
 
-// Kernel is the Stack of a host with a bridge. It writes no rules before the first Set for segment 0, so that those of the previous run
+// KernelStack is the Stack of a host with a bridge. It writes no rules before the first Set for segment 0, so that those of the previous run
 // stay until their successors are complete.
-type Kernel struct {
+type KernelStack struct {
 	bridge   *netlink.Host
 	mac      runtime.MAC
 	segments Segments
@@ -48,23 +48,23 @@ type veth struct {
 	release func() // of the segment
 }
 
-// NewKernel returns the Stack of a bridge with a MAC address.
-func NewKernel(bridge *netlink.Host, mac runtime.MAC, segments Segments, log *slog.Logger) *Kernel {
-	k := &Kernel{bridge: bridge, mac: mac, segments: segments, log: log, relay: overlay.NewRelay(), veths: map[uint16]*veth{}}
+// NewKernelStack returns the Stack of a bridge with a MAC address.
+func NewKernelStack(bridge *netlink.Host, mac runtime.MAC, segments Segments, log *slog.Logger) *KernelStack {
+	k := &KernelStack{bridge: bridge, mac: mac, segments: segments, log: log, relay: overlay.NewRelay(), veths: map[uint16]*veth{}}
 	k.relayed = newRelayedPorts(k.listen)
 	return k
 }
 
 // Close stops the relayed ports. The interfaces and the kernel's forwarding stay.
-func (k *Kernel) Close() { k.relay.Close() }
+func (k *KernelStack) Close() { k.relay.Close() }
 
-// Link implements Stack.
-func (k *Kernel) Link(segment uint16) Link {
+// HostLink implements Stack.
+func (k *KernelStack) Link(segment uint16) HostLink {
 	if segment == 0 {
 		mac, addresses, exists := k.bridge.Exposed()
-		return Link{Exists: exists, Name: k.bridge.Name(), MAC: cmp.Or(mac, k.mac), Addresses: addresses}
+		return HostLink{Exists: exists, Name: k.bridge.Name(), MAC: cmp.Or(mac, k.mac), Addresses: addresses}
 	}
-	l := Link{Name: runtime.HostLink{Segment: segment}.Name(k.bridge.Name()), MAC: k.macIn(segment)}
+	l := HostLink{Name: runtime.HostLink{Segment: segment}.Name(k.bridge.Name()), MAC: k.macIn(segment)}
 	device, err := net.InterfaceByName(l.Name)
 	if err != nil {
 		return l
@@ -80,14 +80,14 @@ func (k *Kernel) Link(segment uint16) Link {
 }
 
 // macIn returns the MAC address of a veth. It differs from that of the segment's bridge, which has the host's.
-func (k *Kernel) macIn(segment uint16) runtime.MAC {
+func (k *KernelStack) macIn(segment uint16) runtime.MAC {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%x/%d", net.HardwareAddr(k.mac[:]), segment))
 	sum[0] = sum[0]&^1 | 2 // unicast, locally administered
 	return runtime.MAC(sum[:6])
 }
 
 // Set implements Stack. For segment 0 it also installs the rules that let the bridge's containers reach each other.
-func (k *Kernel) Set(i Interface) ([]string, error) {
+func (k *KernelStack) Set(i HostInterface) ([]string, error) {
 	if i.Segment == 0 {
 		return k.bridge.Expose(i.Addresses, i.Had)
 	}
@@ -111,7 +111,7 @@ func (k *Kernel) Set(i Interface) ([]string, error) {
 	return nil, k.bridge.EnsureHostLink(v.link)
 }
 
-func (k *Kernel) removeVeth(segment uint16) error {
+func (k *KernelStack) removeVeth(segment uint16) error {
 	if err := k.bridge.RemoveHostLink(segment); err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (k *Kernel) removeVeth(segment uint16) error {
 }
 
 // passVeths writes the rules for all veths.
-func (k *Kernel) passVeths() error {
+func (k *KernelStack) passVeths() error {
 	var links []runtime.HostLink
 	byName := func(a, b *veth) int { return cmp.Compare(a.network, b.network) }
 	for _, v := range slices.SortedFunc(maps.Values(k.veths), byName) {
@@ -132,17 +132,17 @@ func (k *Kernel) passVeths() error {
 	return k.bridge.PassHostLinks(links)
 }
 
-// Route implements Stack.
-func (*Kernel) Route(netip.Addr) Route { return Route{Possible: true} }
+// HostRoute implements Stack.
+func (*KernelStack) Route(netip.Addr) HostRoute { return HostRoute{Possible: true} }
 
 // Dial implements Stack.
-func (*Kernel) Dial(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
+func (*KernelStack) Dial(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
 	return overlay.DialKernel(ctx, "tcp", to)
 }
 
 // Forward implements Stack. The kernel cannot forward from or to loopback addresses, so this process relays those. Its listeners also keep
 // other programs from binding a forwarded port. It also relays the ports with a PROXY header, and those marked Relayed.
-func (k *Kernel) Forward(list []Port) error {
+func (k *KernelStack) Forward(list []HostPort) error {
 	forwarded, relayed := splitPorts(list)
 	kernelErr := k.bridge.Forward(forwarded)
 	relayErr := k.relayed.forward(relayed)
@@ -154,7 +154,7 @@ func (k *Kernel) Forward(list []Port) error {
 	return errors.Join(kernelErr, relayErr)
 }
 
-func (k *Kernel) listen(p Port) (*overlay.Forward, error) {
+func (k *KernelStack) listen(p HostPort) (*overlay.Forward, error) {
 	if p.ProxyProtocol {
 		return k.relay.PublishProxied(p.At, p.Targets)
 	}
@@ -162,7 +162,7 @@ func (k *Kernel) listen(p Port) (*overlay.Forward, error) {
 }
 
 // Ping implements Stack with a raw socket. That receives all replies to this host, so the request has random data.
-func (*Kernel) Ping(ctx context.Context, to netip.Addr) (time.Duration, error) {
+func (*KernelStack) Ping(ctx context.Context, to netip.Addr) (time.Duration, error) {
 	network := "ip4:icmp"
 	wildcard := "0.0.0.0"
 	if to.Is6() {
@@ -183,14 +183,14 @@ func (*Kernel) Ping(ctx context.Context, to netip.Addr) (time.Duration, error) {
 }
 
 // WatchRules restores the host's rules whenever the kernel reports a change, until ctx ends.
-func (k *Kernel) WatchRules(ctx context.Context) error {
+func (k *KernelStack) WatchRules(ctx context.Context) error {
 	failure.Supervise(ctx, k.log, func(ctx context.Context) error { return netlink.UnlessUnfiltered(k.bridge.WatchRules(ctx)) },
 		"cannot watch the host's firewall rules; they are not restored after a flush")
 	return nil
 }
 
 // WatchUnderlay removes the host's route to a site when a peer appears in its subnet, and retries the routes that failed, until ctx ends.
-func (k *Kernel) WatchUnderlay(ctx context.Context) error {
+func (k *KernelStack) WatchUnderlay(ctx context.Context) error {
 	for range ticker.Every(ctx, underlayInterval) {
 		_ = k.bridge.CheckUnderlay() // it reports its failure
 	}

@@ -14,8 +14,8 @@ import (
 	overlay "weave.example/weave/stack/host"
 )
 
-// User is the Stack of a host without a bridge.
-type User struct {
+// UserStack is the Stack of a host without a bridge.
+type UserStack struct {
 	main     *rootless.Presence // of segment 0
 	wiring   *rootless.Wiring
 	segments Segments
@@ -31,16 +31,16 @@ type heldStack struct {
 	release func() // of the segment
 }
 
-// NewUser returns the Stack for the results of rootless.Open. segments must be those of package rootless.
-func NewUser(main *rootless.Presence, wiring *rootless.Wiring, segments Segments, sites func() []runtime.Site) *User {
-	u := &User{main: main, wiring: wiring, segments: segments, sites: sites}
+// NewUserStack returns the Stack for the results of rootless.Open. segments must be those of package rootless.
+func NewUserStack(main *rootless.Presence, wiring *rootless.Wiring, segments Segments, sites func() []runtime.Site) *UserStack {
+	u := &UserStack{main: main, wiring: wiring, segments: segments, sites: sites}
 	u.relayed = newRelayedPorts(u.listen)
 	return u
 }
 
-// Link implements Stack.
-func (u *User) Link(segment uint16) Link {
-	l := Link{MAC: runtime.MAC(u.main.MAC())}
+// HostLink implements Stack.
+func (u *UserStack) Link(segment uint16) HostLink {
+	l := HostLink{MAC: runtime.MAC(u.main.MAC())}
 	if segment == 0 {
 		l.Addresses = u.main.Exposed()
 	} else if held, ok := u.others.Load(segment); ok {
@@ -51,7 +51,7 @@ func (u *User) Link(segment uint16) Link {
 }
 
 // Set implements Stack.
-func (u *User) Set(i Interface) ([]string, error) {
+func (u *UserStack) Set(i HostInterface) ([]string, error) {
 	if i.Segment == 0 {
 		return nil, u.main.SetAddresses(i.Prefixes())
 	}
@@ -70,7 +70,7 @@ func (u *User) Set(i Interface) ([]string, error) {
 	return nil, held.(heldStack).SetAddresses(i.Prefixes())
 }
 
-func (u *User) leave(segment uint16) error {
+func (u *UserStack) leave(segment uint16) error {
 	held, ok := u.others.LoadAndDelete(segment)
 	if !ok {
 		return nil
@@ -79,20 +79,20 @@ func (u *User) leave(segment uint16) error {
 	return held.(heldStack).SetAddresses(nil)
 }
 
-// Route implements Stack. The user's own containers have a route to the host, even if that is not exposed.
-func (u *User) Route(to netip.Addr) Route {
+// HostRoute implements Stack. The user's own containers have a route to the host, even if that is not exposed.
+func (u *UserStack) Route(to netip.Addr) HostRoute {
 	switch {
 	case !u.wiring.Has(to):
 		has := func(s runtime.Site) bool { return s.Subnet.Contains(to) }
-		return Route{Certain: slices.ContainsFunc(runtime.SitesFor(u.main.Exposed(), u.sites()), has)}
+		return HostRoute{Certain: slices.ContainsFunc(runtime.SitesFor(u.main.Exposed(), u.sites()), has)}
 	case to.Is6():
-		return Route{Certain: true, From: u.main.LinkLocal()}
+		return HostRoute{Certain: true, From: u.main.LinkLocal()}
 	}
-	return Route{Certain: true, From: runtime.ServiceAddress()}
+	return HostRoute{Certain: true, From: runtime.ServiceAddress()}
 }
 
 // stackFor returns the stack that reaches an address. That of segment 0 takes precedence.
-func (u *User) stackFor(a netip.Addr) *overlay.Host {
+func (u *UserStack) stackFor(a netip.Addr) *overlay.Host {
 	has := func(p netip.Prefix) bool { return p.Contains(a) }
 	for _, held := range u.others.Range {
 		if s := held.(heldStack); slices.ContainsFunc(s.Exposed(), has) && !slices.ContainsFunc(u.main.Exposed(), has) {
@@ -103,12 +103,12 @@ func (u *User) stackFor(a netip.Addr) *overlay.Host {
 }
 
 // Dial implements Stack.
-func (u *User) Dial(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
+func (u *UserStack) Dial(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
 	return u.stackFor(to.Addr()).Dial(ctx, "tcp", to)
 }
 
 // Ping implements Stack.
-func (u *User) Ping(ctx context.Context, to netip.Addr) (time.Duration, error) {
+func (u *UserStack) Ping(ctx context.Context, to netip.Addr) (time.Duration, error) {
 	p, err := u.stackFor(to).NewPinger(to)
 	if err != nil {
 		return 0, api.Invalid(err.Error())
@@ -118,9 +118,9 @@ func (u *User) Ping(ctx context.Context, to netip.Addr) (time.Duration, error) {
 }
 
 // Forward implements Stack.
-func (u *User) Forward(list []Port) error { return u.relayed.forward(list) }
+func (u *UserStack) Forward(list []HostPort) error { return u.relayed.forward(list) }
 
-func (u *User) listen(port Port) (*overlay.Forward, error) {
+func (u *UserStack) listen(port HostPort) (*overlay.Forward, error) {
 	if port.ProxyProtocol {
 		return u.main.PublishProxied(port.At, port.Targets, u.stackFor)
 	}

@@ -22,7 +22,7 @@ var getAbsent = api.Op[api.None, []peer.Contact]{Method: "hosts.absent"}
 
 // Hosts serves the operations on all hosts.
 type Hosts struct {
-	Mesh    *mesh.Loop
+	Mesh    *mesh.Mesh
 	Secrets *mesh.Secrets
 	Calls   *calls.Calls
 	Address func() string // returns this host's likeliest

@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	askers       = 64              // hosts that are asked at once
-	recordsTime  = 8 * time.Second // for all hosts to publish a change of their passwords
-	pollInterval = 20 * time.Millisecond
+	askers      = 64              // hosts that are asked at once
+	recordsTime = 8 * time.Second // for all hosts to publish a change of their passwords
+	rotatePoll  = 20 * time.Millisecond
 
 	textStays = "The old password stays. "
 )
@@ -121,7 +121,7 @@ func (h *Hosts) await(ctx context.Context, late func(*peer.PeerView) bool) []str
 	ctx, cancel := context.WithTimeout(ctx, recordsTime)
 	defer cancel()
 	was := h.members()
-	wait.Until(ctx, pollInterval, func() bool {
+	wait.Until(ctx, rotatePoll, func() bool {
 		now := h.members()
 		return !slices.ContainsFunc(now, late) && len(droppedOut(was, now)) == 0
 	})

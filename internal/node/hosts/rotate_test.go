@@ -21,7 +21,7 @@ func TestDroppedOut(t *testing.T) {
 // A late host that is unreachable for a moment is still late.
 func TestAwaitOutlastsNewConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := &Hosts{Mesh: new(mesh.Loop)}
+		h := &Hosts{Mesh: new(mesh.Mesh)}
 		with := &peer.View{Peers: []*peer.PeerView{{Name: peer.Name{1}, Nickname: "a"}}}
 		h.Mesh.View.Store(with)
 		time.AfterFunc(time.Second, func() { h.Mesh.View.Store(new(peer.View)) })

@@ -39,7 +39,7 @@ type Inspector struct {
 	Records   *records.Records
 	Ports     *ports.Ports
 	Bridge    *netlink.Host // nil without root
-	Addresses *allocator.Loop
+	Addresses *allocator.Allocator
 	Subnets   *subnets.Subnets
 	Log       *slog.Logger
 

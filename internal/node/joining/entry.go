@@ -42,15 +42,15 @@ type Host struct {
 	Identity  peer.Identity
 	Dir       string // for the policy that gives way
 	Store     *store.Store
-	Mesh      *mesh.Loop
+	Mesh      *mesh.Mesh
 	Secrets   *mesh.Secrets
-	Addresses *allocator.Loop  // nil if addresses are not allocated
-	Subnets   *subnets.Subnets // likewise
-	Names     *names.Loop      // nil if names are not served
-	Singles   *singles.Loop    // likewise
-	Catalogue *networkloop.Loop
+	Addresses *allocator.Allocator // nil if addresses are not allocated
+	Subnets   *subnets.Subnets     // likewise
+	Names     *names.Server        // nil if names are not served
+	Singles   *singles.Singles     // likewise
+	Catalogue *networkloop.Catalogue
 	Clients   *clientloop.Catalogue
-	Policy    *policies.Loop
+	Policy    *policies.Enforcer
 	Interfaces
 	Log *slog.Logger
 }
@@ -213,7 +213,7 @@ func (e *Entry) Linger(ctx context.Context) (context.Context, context.CancelFunc
 	return own, cancel
 }
 
-// Await implements mesh.Loop.Entry.
+// Await implements mesh.Mesh.Entry.
 func (e *Entry) Await(ctx context.Context) (notes []string, waited bool) {
 	ctx, cancel := context.WithTimeout(ctx, lookTime+renewTime)
 	defer cancel()

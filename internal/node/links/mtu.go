@@ -31,7 +31,7 @@ const (
 type MTU struct {
 	Bridge   *netlink.Host
 	Resize   func(ctx context.Context, mtu int) error // sets the MTU of containers' interfaces
-	Mesh     *mesh.Loop
+	Mesh     *mesh.Mesh
 	Sessions *paths.SessionLoop
 	Expected func(peer.Name) bool // reports whether an absent peer is expected back
 	Store    *store.Store

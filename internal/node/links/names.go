@@ -20,24 +20,24 @@ const (
 	lastSlot = 9
 )
 
-// Names are the names of one daemon's interfaces on the host.
-type Names struct {
+// Interfaces are the names of one daemon's interfaces on the host.
+type Interfaces struct {
 	Bridge string
 	Tap    string // the uplink, a port of the bridge
 }
 
-func namesAt(slot int) Names {
+func namesAt(slot int) Interfaces {
 	if slot <= 1 {
-		return Names{Bridge: config.BridgeName, Tap: TapName}
+		return Interfaces{Bridge: config.BridgeName, Tap: TapName}
 	}
-	return Names{Bridge: fmt.Sprintf("%s%d", config.BridgeName, slot), Tap: fmt.Sprintf("%s%d", TapName, slot)}
+	return Interfaces{Bridge: fmt.Sprintf("%s%d", config.BridgeName, slot), Tap: fmt.Sprintf("%s%d", TapName, slot)}
 }
 
 // ClientTap returns the name of the TAP for WireGuard clients, given the name of the same daemon's uplink.
 func ClientTap(uplink string) string { return strings.Replace(uplink, "tap", "wg", 1) }
 
 // OpenTap opens the TAP device of the saved slot, or else the first that no other daemon holds.
-func OpenTap(st *store.Store, c config.Config) (Names, *tun.Device, error) {
+func OpenTap(st *store.Store, c config.Config) (Interfaces, *tun.Device, error) {
 	first, last := 1, lastSlot
 	if slot, ok := slotOf(st); ok {
 		first, last = slot, slot
@@ -46,7 +46,7 @@ func OpenTap(st *store.Store, c config.Config) (Names, *tun.Device, error) {
 	if c.Tap != "" {
 		var err error
 		if cfg.Backend, err = tun.ParseBackend(c.Tap); err != nil {
-			return Names{}, nil, err
+			return Interfaces{}, nil, err
 		}
 	}
 	for slot := first; ; slot++ {
@@ -80,8 +80,8 @@ func ServiceAddress(bridge string) netip.Addr {
 	return runtime.HostServiceAddress(slot)
 }
 
-// NamesOf returns the interface names saved in a state directory, or the default names.
-func NamesOf(stateDir string) Names {
+// InterfacesOf returns the interface names saved in a state directory, or the default names.
+func InterfacesOf(stateDir string) Interfaces {
 	st, err := store.Snapshot(config.Paths{State: stateDir}.Store())
 	if err != nil {
 		return namesAt(1)

@@ -12,10 +12,10 @@ import (
 
 // Carried returns the peers on the kernel path. Their containers may be reachable although the view lacks them. It is safe for concurrent
 // use, and the result must not be modified.
-func (l *Loop) Carried() peer.Carried { return l.carried().Peers() }
+func (l *Mesh) Carried() peer.Carried { return l.carried().Peers() }
 
 // Silent returns the sorted peers of the view whose containers may be dead: no path reaches them, or their daemons are stopping.
-func (l *Loop) Silent() []peer.Name {
+func (l *Mesh) Silent() []peer.Name {
 	all := slices.Clone(l.carried().Silent())
 	v := l.View.Load()
 	for _, p := range v.Peers {
@@ -32,7 +32,7 @@ const slowStop = 200 * time.Millisecond
 
 // AnnounceStop waits until ctx ends. If the mesh then runs on, this host becomes Silent for the others. When a machine shuts down, its
 // containers end while the daemon waits for their engine.
-func (l *Loop) AnnounceStop(ctx context.Context) error {
+func (l *Mesh) AnnounceStop(ctx context.Context) error {
 	<-ctx.Done()
 	time.AfterFunc(slowStop, func() { queue.Offer[peer.Input](l.In, peer.Stopping{}) })
 	return nil
@@ -40,11 +40,11 @@ func (l *Loop) AnnounceStop(ctx context.Context) error {
 
 // WatchCarried calls wake whenever the paths change Carried or Silent. Use WatchView to learn of stopping peers. WatchCarried must be called
 // before the loops run.
-func (l *Loop) WatchCarried(wake func()) { l.carried().Watch(wake) }
+func (l *Mesh) WatchCarried(wake func()) { l.carried().Watch(wake) }
 
 // Removed reports that a peer's addresses may be given to others. Once it is unreachable, it is gone and its kernel path ends. Removed does
 // not block, and is safe for concurrent use.
-func (l *Loop) Removed(n peer.Name) {
+func (l *Mesh) Removed(n peer.Name) {
 	l.carried().Remove(n)
 	var in peer.Input = peer.Vacated{Peer: n}
 	if l.Cluster {
@@ -54,12 +54,12 @@ func (l *Loop) Removed(n peer.Name) {
 }
 
 // WasReset is like Removed for a peer that has announced its reset, which also ends its membership.
-func (l *Loop) WasReset(n peer.Name) {
+func (l *Mesh) WasReset(n peer.Name) {
 	l.carried().Remove(n)
 	queue.Offer[peer.Input](l.In, peer.Reset{Peer: n}) // if this drops it, another peer reports it
 }
 
-func (l *Loop) carried() *paths.Carried {
+func (l *Mesh) carried() *paths.Carried {
 	if l.Sessions == nil {
 		return new(paths.Carried)
 	}

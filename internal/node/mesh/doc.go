@@ -1,5 +1,5 @@
 // Package mesh keeps this host in the network. It runs peer.Mesh over the control connections and stores the host's identity and passwords.
-//   - Loop owns peer.Mesh: it feeds in events and publishes the View. Other packages subscribe to messages and views.
+//   - Mesh owns peer.Mesh: it feeds in events and publishes the View. Other packages subscribe to messages and views.
 //   - Secrets holds the accepted and the retired passwords and the invitations. It gives an open network its first password, and pairs
 //     with targets that have another (pairing.go).
 //   - Memory is the state read at start: key, name, passwords, and the peers of the last run. A first launch makes a password.
@@ -11,7 +11,7 @@
 // # How changes spread
 //
 // Each peer publishes one signed, versioned record: name, nickname, key, addresses, and links with round-trip times. After a change, such
-// as a new connection, peer.Mesh signs a new version, and the Loop saves state, publishes a new view and sends the record to the
+// as a new connection, peer.Mesh signs a new version, and the Mesh saves state, publishes a new view and sends the record to the
 // neighbours. A neighbour verifies the signature, keeps the newer version and forwards the exact bytes; a large network forwards along a
 // spanning tree. Every 30 s neighbours compare checksums of all records and repair any differences.
 //

@@ -18,7 +18,7 @@ import (
 //
 // The door of a host without an invitation opens by itself if the host has no state, or meets only hosts that never had a peer either.
 type Door struct {
-	loop    *Loop
+	loop    *Mesh
 	invited bool
 	hasPast func() bool
 	knocks  chan struct{} // capacity 1
@@ -42,7 +42,7 @@ const rulingPrefix = meshPrefix + "ruling/"
 
 // CloseDoor makes this host a newcomer. It must be called before the first Step. hasPast reports whether the host has state that could
 // conflict, and must not block.
-func (l *Loop) CloseDoor(invited bool, hasPast func() bool) *Door {
+func (l *Mesh) CloseDoor(invited bool, hasPast func() bool) *Door {
 	l.door = &Door{
 		loop: l, invited: invited, hasPast: hasPast,
 		knocks: make(chan struct{}, 1), opened: make(chan struct{}), saves: map[string]store.Save{},
@@ -167,7 +167,7 @@ func hasPrefixIn(key string, prefixes []string) bool {
 }
 
 // AfterEntry returns the warnings about targets, and the notes of Entry. Targets look unanswered while they wait at the door.
-func (l *Loop) AfterEntry(ctx context.Context, warn func() []string) []string {
+func (l *Mesh) AfterEntry(ctx context.Context, warn func() []string) []string {
 	warnings := warn()
 	if l.Entry == nil {
 		return warnings

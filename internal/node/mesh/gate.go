@@ -17,14 +17,14 @@ const meetingTime = 5 * time.Second
 // A Gate keeps an ephemeral host apart from the hosts that may have forgotten it, until its addresses are confirmed.
 //
 // While the gate is closed, the host's record has peer.CapReturning. Its view then gains no peer, and no other view gains it. Sessions,
-// kernel paths and gossip begin only with the peers of the view. The allocator alone reads Loop.Whole.
+// kernel paths and gossip begin only with the peers of the view. The allocator alone reads Mesh.Whole.
 //
 // Closing ends nothing: the peers that are in a view stay there, and paths outlast a short absence as usual. The gate can therefore close
 // at every suspicion, and need not know how long the host was away. A suspended machine cannot know that.
 //
 // Hosts that reach no lasting host have nobody to ask, and see each other.
 type Gate struct {
-	loop    *Loop
+	loop    *Mesh
 	borrows func() bool   // nil on a lasting host, whose gate never closes
 	doubts  chan struct{} // capacity 1
 	round   atomic.Uint64 // counts the suspicions
@@ -45,7 +45,7 @@ type meeting struct {
 
 // UseGate makes the gate close whenever this host may have been forgotten. It must be called before Run. borrows reports whether the host
 // has addresses, and must not block.
-func (l *Loop) UseGate(borrows func() bool) *Gate {
+func (l *Mesh) UseGate(borrows func() bool) *Gate {
 	g := &l.gate
 	g.loop = l
 	g.borrows = borrows
@@ -56,7 +56,7 @@ func (l *Loop) UseGate(borrows func() bool) *Gate {
 }
 
 // Whole returns the view with the peers that wait at a Gate. It is safe for concurrent use.
-func (l *Loop) Whole() *peer.View { return cmp.Or(l.gate.whole.Load(), l.View.Load()) }
+func (l *Mesh) Whole() *peer.View { return cmp.Or(l.gate.whole.Load(), l.View.Load()) }
 
 // Doubts is signalled when the host's addresses must be confirmed.
 func (g *Gate) Doubts() <-chan struct{} { return g.doubts }

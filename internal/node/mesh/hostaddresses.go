@@ -87,7 +87,7 @@ func AddressesOf(i net.Interface) []netip.Addr {
 
 // WatchAddresses reports changes of the host's addresses to the mesh, and wakes the data sessions so that peers see traffic from the new
 // addresses.
-func (l *Loop) WatchAddresses(ctx context.Context, host HostAddresses) error {
+func (l *Mesh) WatchAddresses(ctx context.Context, host HostAddresses) error {
 	changes := netns.WatchHost() // before the first listing, so that no change is missed
 	defer changes.Close()
 	last := host.Candidates()

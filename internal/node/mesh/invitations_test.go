@@ -23,7 +23,7 @@ func newInviter(t *testing.T) *Secrets {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &Secrets{mesh: &Loop{Store: st, Transport: transport}, log: log, list: []peer.Secret{{ID: 1}}}
+	s := &Secrets{mesh: &Mesh{Store: st, Transport: transport}, log: log, list: []peer.Secret{{ID: 1}}}
 	s.mesh.View.Store(&peer.View{})
 	s.retired.Store(new([]peer.Secret))
 	return s

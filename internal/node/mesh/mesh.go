@@ -17,8 +17,8 @@ import (
 // IdleTick bounds the wait of the mesh loop when the mesh has no deadline.
 const IdleTick = time.Minute
 
-// Loop owns peer.Mesh: it feeds it inputs and performs its effects. All other code reads the published view.
-type Loop struct {
+// Mesh owns peer.Mesh: it feeds it inputs and performs its effects. All other code reads the published view.
+type Mesh struct {
 	Mesh      *peer.Mesh
 	Transport *control.Transport
 	Store     *store.Store
@@ -46,7 +46,7 @@ type Loop struct {
 }
 
 // Run runs the loop until ctx ends.
-func (l *Loop) Run(ctx context.Context) error {
+func (l *Mesh) Run(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -79,7 +79,7 @@ func untilDeadline(m *peer.Mesh) time.Duration {
 }
 
 // Submit queues an input for the mesh. It blocks while the queue is full.
-func (l *Loop) Submit(ctx context.Context, in peer.Input) error {
+func (l *Mesh) Submit(ctx context.Context, in peer.Input) error {
 	select {
 	case l.In <- in:
 		return nil
@@ -95,13 +95,13 @@ type awaited struct {
 }
 
 // Apply is like Submit but waits until the view reflects the input.
-func (l *Loop) Apply(ctx context.Context, in peer.Input) error {
+func (l *Mesh) Apply(ctx context.Context, in peer.Input) error {
 	_, err := l.decide(ctx, in)
 	return err
 }
 
 // decide is like Apply and also returns the result of a ruling.
-func (l *Loop) decide(ctx context.Context, in peer.Input) (peer.RulingResult, error) {
+func (l *Mesh) decide(ctx context.Context, in peer.Input) (peer.RulingResult, error) {
 	call := awaited{Input: in, done: make(chan peer.RulingResult, 1)}
 	if err := l.Submit(ctx, call); err != nil {
 		return peer.RulingResult{}, err
@@ -115,7 +115,7 @@ func (l *Loop) decide(ctx context.Context, in peer.Input) (peer.RulingResult, er
 }
 
 // deliver feeds the mesh a transport event.
-func (l *Loop) deliver(ev control.Event) {
+func (l *Mesh) deliver(ev control.Event) {
 	if r, refused := ev.(control.Refused); refused && l.Refused.shouldLog(r.Remote.Addr(), time.Now()) {
 		l.Log.Warn("connection refused", "remote", r.Remote, "err", r.Err)
 	}
@@ -146,7 +146,7 @@ func translate(ev control.Event) peer.Input {
 }
 
 // Step feeds the mesh one input and performs the effects. The saved state can be relearnt, so Step does not wait for the disk.
-func (l *Loop) Step(in peer.Input) peer.Effects {
+func (l *Mesh) Step(in peer.Input) peer.Effects {
 	in = l.gate.admit(in)
 	d := l.door
 	eff := l.Mesh.Step(time.Now(), d.admit(in))
@@ -167,7 +167,7 @@ func (l *Loop) Step(in peer.Input) peer.Effects {
 	return eff
 }
 
-func (l *Loop) perform(eff peer.Effects) {
+func (l *Mesh) perform(eff peer.Effects) {
 	keep(l.Store, eff.Save)
 	if eff.Publish != nil {
 		eff.Publish = l.gate.filter(eff.Publish, l.View.Load())
@@ -209,7 +209,7 @@ func keep(st *store.Store, list []peer.Save) {
 	st.Keep(saves...)
 }
 
-func (l *Loop) logEvent(e peer.Event) {
+func (l *Mesh) logEvent(e peer.Event) {
 	level := [...]slog.Level{peer.LevelDebug: slog.LevelDebug, peer.LevelInfo: slog.LevelInfo, peer.LevelWarn: slog.LevelWarn}[e.Level]
 	attrs := make([]slog.Attr, len(e.Attrs))
 	for i, a := range e.Attrs {
@@ -219,7 +219,7 @@ func (l *Loop) logEvent(e peer.Event) {
 }
 
 // Subscribe registers take for the messages of a channel. take must not block.
-func (l *Loop) Subscribe(c peer.Channel, take func(from peer.Name, data []byte)) {
+func (l *Mesh) Subscribe(c peer.Channel, take func(from peer.Name, data []byte)) {
 	if l.received == nil {
 		l.received = map[peer.Channel]func(peer.Name, []byte){}
 	}
@@ -227,17 +227,17 @@ func (l *Loop) Subscribe(c peer.Channel, take func(from peer.Name, data []byte))
 }
 
 // Expel implements api.Expel.
-func (l *Loop) Expel(ctx context.Context, q api.PeerRef) (string, error) {
+func (l *Mesh) Expel(ctx context.Context, q api.PeerRef) (string, error) {
 	return l.decideOn(ctx, peer.Expel{Peer: q.Peer})
 }
 
 // Admit implements api.Admit.
-func (l *Loop) Admit(ctx context.Context, q api.PeerRef) (string, error) {
+func (l *Mesh) Admit(ctx context.Context, q api.PeerRef) (string, error) {
 	return l.decideOn(ctx, peer.Admit{Peer: q.Peer})
 }
 
 // Remove makes all hosts refuse and forget a host, which may be this one.
-func (l *Loop) Remove(ctx context.Context, host peer.Remove) error {
+func (l *Mesh) Remove(ctx context.Context, host peer.Remove) error {
 	_, err := l.decideOn(ctx, host)
 	return err
 }
@@ -246,7 +246,7 @@ func (l *Loop) Remove(ctx context.Context, host peer.Remove) error {
 const leaveTime = 3 * time.Second
 
 // Leave removes this host, and waits until its neighbours have confirmed that by hanging up.
-func (l *Loop) Leave(ctx context.Context) error {
+func (l *Mesh) Leave(ctx context.Context) error {
 	self := l.View.Load().Self
 	if err := l.Remove(ctx, peer.Remove{Key: self.Key, Name: self.Name, Nickname: self.Nickname}); err != nil {
 		return err
@@ -257,7 +257,7 @@ func (l *Loop) Leave(ctx context.Context) error {
 	return nil
 }
 
-func (l *Loop) decideOn(ctx context.Context, in peer.Input) (string, error) {
+func (l *Mesh) decideOn(ctx context.Context, in peer.Input) (string, error) {
 	ruled, err := l.decide(ctx, in)
 	if err != nil {
 		return "", err
@@ -269,4 +269,4 @@ func (l *Loop) decideOn(ctx context.Context, in peer.Input) (string, error) {
 }
 
 // WatchView makes f be called with each new view. f must not block. WatchView must be called before Run.
-func (l *Loop) WatchView(f func(*peer.View)) { l.watchers = append(l.watchers, f) }
+func (l *Mesh) WatchView(f func(*peer.View)) { l.watchers = append(l.watchers, f) }

@@ -122,7 +122,7 @@ func (p *probation) warnings() []string {
 }
 
 // passesProbation reports whether the mesh may see an event.
-func (l *Loop) passesProbation(ev control.Event) bool {
+func (l *Mesh) passesProbation(ev control.Event) bool {
 	p := &l.probation
 	switch ev := ev.(type) {
 	case control.Up:
@@ -140,7 +140,7 @@ func (l *Loop) passesProbation(ev control.Event) bool {
 }
 
 // examine refuses a new connection, or ends the probation because of it.
-func (l *Loop) examine(c *control.Conn) {
+func (l *Mesh) examine(c *control.Conn) {
 	p := &l.probation
 	switch v := l.View.Load(); {
 	case c.Static == v.Self.X25519, slices.Contains(v.Expelled, c.Static): // the mesh refuses these, with its own reasons
@@ -156,7 +156,7 @@ func (l *Loop) examine(c *control.Conn) {
 }
 
 // endProbation admits all hosts that have the password. Any goroutine may call it.
-func (l *Loop) endProbation() {
+func (l *Mesh) endProbation() {
 	if l.probation.active.Swap(false) {
 		l.Store.Keep(store.Save{Key: keyRestored, Value: []byte(restoredConfirmed)})
 		l.Log.Info("the restored state is confirmed; new hosts are admitted again")

@@ -22,7 +22,7 @@ import (
 // Secrets holds the passwords that this peer accepts, and passes them to the control transport, the session loop and the mesh. A change
 // applies to future handshakes and does not itself close any connection.
 type Secrets struct {
-	mesh  *Loop
+	mesh  *Mesh
 	port  uint16 // for targets without a port
 	log   *slog.Logger
 	host  HostAddresses
@@ -47,7 +47,7 @@ type Secrets struct {
 }
 
 // OpenSecrets returns the Secrets for the passwords in m and the stored invitations.
-func (l *Loop) OpenSecrets(m Memory, host HostAddresses) *Secrets {
+func (l *Mesh) OpenSecrets(m Memory, host HostAddresses) *Secrets {
 	s := &Secrets{
 		mesh: l, port: uint16(host.Cfg.Port), log: host.Log.With("part", "secrets"),
 		host: host, look: make(chan struct{}, 1), got: make(chan []peer.Secret, 16), told: make(chan []peer.Secret, 64),

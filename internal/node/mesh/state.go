@@ -191,13 +191,13 @@ func (m Memory) Targets(cfg config.Config) []string {
 	return cfg.Peers
 }
 
-// Begin records that the daemon is running.
-func Begin(st *store.Store, cfg config.Config) {
+// BeginRun records that the daemon is running.
+func BeginRun(st *store.Store, cfg config.Config) {
 	st.Keep(
 		store.Save{Key: keyRunning, Value: []byte(cfg.Instance)},
 		store.Save{Key: keyLaunchPeers, Value: []byte(strings.Join(cfg.Peers, "\n"))},
 	)
 }
 
-// End records an orderly shutdown, as opposed to a crash or a fatal error.
-func End(st *store.Store) { st.Keep(store.Save{Key: keyRunning}) }
+// EndRun records an orderly shutdown, as opposed to a crash or a fatal error.
+func EndRun(st *store.Store) { st.Keep(store.Save{Key: keyRunning}) }

@@ -30,7 +30,7 @@ func start(t *testing.T, st *store.Store, cfg config.Config) []peer.Secret {
 	if err != nil {
 		t.Fatal(err)
 	}
-	Begin(st, cfg)
+	BeginRun(st, cfg)
 	return m.Secrets
 }
 
@@ -43,7 +43,7 @@ func TestPasswordOfLaunch(t *testing.T) {
 		for _, first := range []launch{{}, {Passwords: []string{"chosen"}, Service: true}} {
 			st := newStore(t)
 			want := start(t, st, first)
-			End(st)
+			EndRun(st)
 			if got := start(t, st, later); len(want) != 1 || want[0] == peer.NoPassword || !slices.Equal(got, want) {
 				t.Errorf("%+v after %+v: passwords %v, were %v", later, first, peer.IDsOf(got), peer.IDsOf(want))
 			}
@@ -67,7 +67,7 @@ func TestPasswordOfLaunch(t *testing.T) {
 		st := newStore(t)
 		start(t, st, c.first)
 		st.Keep(c.meanwhile...)
-		End(st)
+		EndRun(st)
 		if got := start(t, st, c.later); !slices.Equal(got, c.want) {
 			t.Errorf("%s: passwords %v, want %v", name, peer.IDsOf(got), peer.IDsOf(c.want))
 		}
@@ -93,7 +93,7 @@ func TestRefusedPasswordFile(t *testing.T) {
 		t.Errorf("without stored passwords: %v, want %q", err, cfg.PasswordFault)
 	}
 	want := start(t, st, config.Config{Service: true, Passwords: []string{"B\xfcro"}})
-	End(st)
+	EndRun(st)
 	m, err := Recall(st, cfg)
 	if err != nil || !slices.Equal(m.Secrets, want) || !strings.Contains(m.note, cfg.PasswordFault) {
 		t.Errorf("passwords %v, note %q, %v; want %v and the fault", peer.IDsOf(m.Secrets), m.note, err, peer.IDsOf(want))
@@ -114,7 +114,7 @@ func TestStoredPasswordWithMark(t *testing.T) {
 		{config.Config{Passwords: []string{"word"}}, both},
 		{config.Config{Passwords: []string{"other"}}, []peer.Secret{peer.SecretOf("other")}},
 	} {
-		End(st)
+		EndRun(st)
 		if got := start(t, st, c.launch); !slices.Equal(got, c.want) {
 			t.Errorf("%q: passwords %v, want %v", c.launch.Passwords, peer.IDsOf(got), peer.IDsOf(c.want))
 		}
@@ -132,7 +132,7 @@ func TestRestartWithFile(t *testing.T) {
 		st := newStore(t)
 		start(t, st, config.Config{Passwords: []string{"old"}})
 		st.Keep(saveSecrets([]peer.Secret{old, added}))
-		End(st)
+		EndRun(st)
 		if got := start(t, st, config.Config{Passwords: []string{word}, Resume: true, Restarted: true}); !slices.Equal(got, want) {
 			t.Errorf("with the password %q: %v, want %v", word, peer.IDsOf(got), peer.IDsOf(want))
 		}

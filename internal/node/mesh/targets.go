@@ -26,7 +26,7 @@ type targetNames struct {
 }
 
 // WatchTargets notifies the mesh when the host name of a target gets its first or different addresses.
-func (l *Loop) WatchTargets(ctx context.Context) error {
+func (l *Mesh) WatchTargets(ctx context.Context) error {
 	names := targetNames{resolver: net.DefaultResolver, known: map[string][]netip.Addr{}}
 	tick := time.NewTicker(namesInterval)
 	defer tick.Stop()

@@ -29,14 +29,14 @@ type bar struct {
 	Owners map[string]string // the first name that each was refused, or ""
 }
 
-func (l *Loop) loadBar() {
+func (l *Server) loadBar() {
 	if text, saved := l.Store.Get(keyBarred); saved && json.Unmarshal(text, &l.bar) != nil {
 		l.Log.Warn("cannot read which names the containers from before the join must leave to the network; they get all")
 	}
 }
 
 // Bar takes the names of the scopes from some owners for good. It replaces an earlier bar.
-func (l *Loop) Bar(ctx context.Context, ownerIDs []string, scopes []Scope) (err error) {
+func (l *Server) Bar(ctx context.Context, ownerIDs []string, scopes []Scope) (err error) {
 	if len(ownerIDs) == 0 {
 		return nil
 	}
@@ -58,7 +58,7 @@ func (l *Loop) Bar(ctx context.Context, ownerIDs []string, scopes []Scope) (err 
 }
 
 // Refused returns, by owner ID, a name that Bar has kept from each.
-func (l *Loop) Refused() map[string]string {
+func (l *Server) Refused() map[string]string {
 	if l == nil {
 		return nil
 	}
@@ -70,7 +70,7 @@ func (l *Loop) Refused() map[string]string {
 }
 
 // allowed returns the records without the barred names.
-func (l *Loop) allowed(records []dns.Record) (out []dns.Record) {
+func (l *Server) allowed(records []dns.Record) (out []dns.Record) {
 	l.bar.mu.Lock()
 	defer l.bar.mu.Unlock()
 	if len(l.bar.Owners) == 0 {
@@ -87,7 +87,7 @@ func (l *Loop) allowed(records []dns.Record) (out []dns.Record) {
 }
 
 // refuses reports whether an owner must not have a name at an address, and notes that. l.bar.mu must be held.
-func (l *Loop) refuses(ownerID, name string, a netip.Addr) bool {
+func (l *Server) refuses(ownerID, name string, a netip.Addr) bool {
 	first, barred := l.bar.Owners[ownerID]
 	at := slices.IndexFunc(l.bar.Scopes, func(s Scope) bool {
 		return len(s.Subnets) == 0 || slices.ContainsFunc(s.Subnets, func(p netip.Prefix) bool { return p.Contains(a) })

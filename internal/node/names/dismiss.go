@@ -64,7 +64,7 @@ func (s *seenPeers) called(who string) (all []peer.Name) {
 }
 
 // Dismiss makes all hosts drop the names that they keep for an unreachable peer. who is its name or nickname.
-func (l *Loop) Dismiss(ctx context.Context, who string) {
+func (l *Server) Dismiss(ctx context.Context, who string) {
 	for _, n := range l.seen.called(who) {
 		if l.Mesh.View.Load().Peer(n) == nil {
 			_, _ = l.Call(ctx, dns.Dismiss{Peer: n}) // fails only when ctx ends
@@ -73,7 +73,7 @@ func (l *Loop) Dismiss(ctx context.Context, who string) {
 }
 
 // Leave tells all hosts not to keep this host's names when its daemon ends.
-func (l *Loop) Leave(ctx context.Context) {
+func (l *Server) Leave(ctx context.Context) {
 	if l == nil {
 		return
 	}

@@ -22,7 +22,7 @@ func isGuestOwner(id string) bool {
 }
 
 // isGuest reports whether an entry leads to no container. `weave dns-add ADDRESS` may name a container's address too.
-func (l *Loop) isGuest(o dns.Owned) bool {
+func (l *Server) isGuest(o dns.Owned) bool {
 	return isGuestOwner(o.OwnerID) && !slices.ContainsFunc(l.Holders(o.Addr), func(r dns.Record) bool { return !isGuestOwner(r.OwnerID) })
 }
 
@@ -37,7 +37,7 @@ type Choice struct {
 // fit or not. In the default network, they and the containers of a name that is not single are replicas of each other, as in Weave Net.
 //
 // A single name leads nowhere until the host is Known, because it may have been moved while this host was down.
-func (l *Loop) Choose(name string, by single.Asker, sees func(netip.Addr) bool) (c Choice) {
+func (l *Server) Choose(name string, by single.Asker, sees func(netip.Addr) bool) (c Choice) {
 	if l == nil {
 		return c
 	}
@@ -69,12 +69,12 @@ func (l *Loop) Choose(name string, by single.Asker, sees func(netip.Addr) bool) 
 }
 
 // Short returns a name in lower case and without the domain.
-func (l *Loop) Short(name string) string {
+func (l *Server) Short(name string) string {
 	return strings.TrimSuffix(dns.Canonical(name), "."+string(l.Cfg.Domain))
 }
 
 // Created returns single.Asker.Created for a project and a name. While the engines cannot tell, it holds for every name of a service.
-func (l *Loop) Created(project, name string) bool {
+func (l *Server) Created(project, name string) bool {
 	if l == nil || project == "" || l.HasService == nil {
 		return false
 	}
@@ -90,10 +90,10 @@ func (l *Loop) Created(project, name string) bool {
 }
 
 // AwaitsServices reports whether the results of Created are not reliable yet.
-func (l *Loop) AwaitsServices() bool { return l.Listing != nil && l.Listing() }
+func (l *Server) AwaitsServices() bool { return l.Listing != nil && l.Listing() }
 
 // IsForeign reports whether a label of a name may be held by another project than the given one. It is false without a project.
-func (l *Loop) IsForeign(project, name string) bool {
+func (l *Server) IsForeign(project, name string) bool {
 	foreign := func(o dns.Owned) bool {
 		service := l.candidate(o).Service // another host's may become known after its names
 		other := single.ProjectOf(service)
@@ -109,14 +109,14 @@ func (l *Loop) IsForeign(project, name string) bool {
 
 var noClaims single.View
 
-func (l *Loop) claims() *single.View {
+func (l *Server) claims() *single.View {
 	if l.Claims == nil {
 		return &noClaims
 	}
 	return l.Claims()
 }
 
-func (l *Loop) candidate(o dns.Owned) single.Candidate {
+func (l *Server) candidate(o dns.Owned) single.Candidate {
 	c := single.Candidate{ID: o.OwnerID}
 	switch {
 	case isGuestOwner(o.OwnerID):
@@ -128,7 +128,7 @@ func (l *Loop) candidate(o dns.Owned) single.Candidate {
 }
 
 // ServiceAt returns the service of the container that has names at an address, or "".
-func (l *Loop) ServiceAt(a netip.Addr) string {
+func (l *Server) ServiceAt(a netip.Addr) string {
 	for o := range l.index.At(a) {
 		if service := l.candidate(o).Service; service != "" && !isGuestOwner(o.OwnerID) {
 			return service
@@ -138,7 +138,7 @@ func (l *Loop) ServiceAt(a netip.Addr) string {
 }
 
 // displacedIn returns server.Config.Displaced for the clients in a segment.
-func (l *Loop) displacedIn(segment uint16) func(netip.Addr, *dns.Set, func(netip.Addr) bool) []netip.Addr {
+func (l *Server) displacedIn(segment uint16) func(netip.Addr, *dns.Set, func(netip.Addr) bool) []netip.Addr {
 	return func(client netip.Addr, set *dns.Set, sees func(netip.Addr) bool) []netip.Addr {
 		by := single.Asker{Project: single.ProjectOf(l.ServiceAt(client.Unmap()))}
 		if by.Project == "" && !l.claims().Claimed(l.Short(set.Name())) && !slices.ContainsFunc(set.Entries, l.isGuest) {

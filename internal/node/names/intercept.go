@@ -42,7 +42,7 @@ const readRetry = time.Second
 
 // interception serves the queries of one namespace.
 type interception struct {
-	*Loop
+	*Server
 	id     runtime.Identity
 	space  Namespace
 	client Client
@@ -65,7 +65,7 @@ type interceptions struct {
 
 // Intercept puts the name server between a namespace and its servers, until stop is called. It calls open for the files of queries.Open,
 // unless the previous daemon has left them. They keep the namespace alive.
-func (l *Loop) Intercept(id runtime.Identity, open func() ([]*os.File, error), space Namespace, c Client) (stop func(), err error) {
+func (l *Server) Intercept(id runtime.Identity, open func() ([]*os.File, error), space Namespace, c Client) (stop func(), err error) {
 	all := &l.interceptions
 	all.mu.Lock()
 	before := all.closing[id]
@@ -73,7 +73,7 @@ func (l *Loop) Intercept(id runtime.Identity, open func() ([]*os.File, error), s
 	if before != nil {
 		<-before
 	}
-	x := &interception{Loop: l, id: id, space: space, client: c}
+	x := &interception{Server: l, id: id, space: space, client: c}
 	if err := x.openQueue(open); err != nil {
 		return nil, err
 	}
@@ -145,7 +145,7 @@ func (x *interception) keep() {
 }
 
 // NoteNetworks tells the keeper which names to hold back in a namespace whose networks may have changed.
-func (l *Loop) NoteNetworks(id runtime.Identity) {
+func (l *Server) NoteNetworks(id runtime.Identity) {
 	queue.Wake(l.pinsStale)
 	l.interceptions.mu.Lock()
 	defer l.interceptions.mu.Unlock()
@@ -155,7 +155,7 @@ func (l *Loop) NoteNetworks(id runtime.Identity) {
 }
 
 // Bequeath stops serving the intercepted namespaces, so that the keeper can take over. It first sends the keeper their suffixes.
-func (l *Loop) Bequeath() {
+func (l *Server) Bequeath() {
 	if l == nil {
 		return
 	}
@@ -238,7 +238,7 @@ func (x *interception) conclude(m queries.Query, answer []byte, v server.Verdict
 }
 
 // newServer returns a server for the clients in a segment.
-func (l *Loop) newServer(segment uint16, serves func(netip.Addr) bool) *server.Server {
+func (l *Server) newServer(segment uint16, serves func(netip.Addr) bool) *server.Server {
 	return server.New(server.Config{
 		Index: l.index, Domain: l.Cfg.Domain, TTL: l.Cfg.TTL, Upstreams: l.upstreams, Serves: serves, Known: l.Known, Log: l.Log,
 		Visible:   func(client, a netip.Addr) bool { return l.Shows(segment, client.Unmap(), a) },
@@ -251,7 +251,7 @@ func (l *Loop) newServer(segment uint16, serves func(netip.Addr) bool) *server.S
 
 // Shows reports whether a client in a segment may be given an address. An address that has only the names of `weave dns-add ADDRESS` counts
 // as part of every network, unless it is in one that was created.
-func (l *Loop) Shows(segment uint16, client, a netip.Addr) bool {
+func (l *Server) Shows(segment uint16, client, a netip.Addr) bool {
 	if l.Visible == nil || l.Visible(segment, client, a) {
 		return true
 	}

@@ -56,7 +56,7 @@ func OpenService(bridge *netlink.Host, cfg config.NameConfig, own netip.Addr) er
 }
 
 // open opens the server's sockets, on the service addresses unless a listen address is configured.
-func (l *Loop) open(ctx context.Context) (err error) {
+func (l *Server) open(ctx context.Context) (err error) {
 	at := l.Cfg.Listen
 	l.address, l.host = advertised(at, l.Own)
 	l.port = l.address.Port()
@@ -101,7 +101,7 @@ func advertised(listen netip.AddrPort, own netip.Addr) (containers, host netip.A
 
 // answerDocker serves the containers on Docker's bridge at that bridge's address, as Weave Net did. Only the host's first daemon does so,
 // and only if the kernel can redirect their queries to its sockets.
-func (l *Loop) answerDocker(ctx context.Context) {
+func (l *Server) answerDocker(ctx context.Context) {
 	a := l.host.Addr().Unmap()
 	if l.Bridge == nil || l.Bridge.Name() != config.BridgeName || !a.Is4() || a.IsLoopback() {
 		return
@@ -111,7 +111,7 @@ func (l *Loop) answerDocker(ctx context.Context) {
 }
 
 // listenEverywhere listens on all addresses of the host. The bridge gets separate sockets, which distinguish containers from other clients.
-func (l *Loop) listenEverywhere(ctx context.Context) error {
+func (l *Server) listenEverywhere(ctx context.Context) error {
 	var alone listening // probe first: the real sockets share their port and would not detect another server
 	if err := alone.listen(ctx, l.Cfg.Listen, 1); err != nil {
 		return err
@@ -131,7 +131,7 @@ func (l *Loop) listenEverywhere(ctx context.Context) error {
 func socketsForNames() int { return max(2, goruntime.NumCPU()) }
 
 // listenOnBridge listens on all service addresses of the bridge, including those that an earlier daemon added.
-func (l *Loop) listenOnBridge(ctx context.Context) error {
+func (l *Server) listenOnBridge(ctx context.Context) error {
 	all, err := l.Bridge.ServiceAddresses()
 	if err != nil {
 		return err
@@ -164,7 +164,7 @@ func (l *Loop) listenOnBridge(ctx context.Context) error {
 }
 
 // listenAtServices replaces the sockets with those for a port of the service addresses.
-func (l *Loop) listenAtServices(ctx context.Context, all []netip.Addr, port uint16) error {
+func (l *Server) listenAtServices(ctx context.Context, all []netip.Addr, port uint16) error {
 	l.listening.Close()
 	l.packets, l.streams, l.port = nil, nil, port
 	l.missing = nil
@@ -183,7 +183,7 @@ func (l *Loop) listenAtServices(ctx context.Context, all []netip.Addr, port uint
 }
 
 // listenAtService adds the sockets for a further service address of the bridge.
-func (l *Loop) listenAtService(ctx context.Context, to *listening, a netip.Addr) error {
+func (l *Server) listenAtService(ctx context.Context, to *listening, a netip.Addr) error {
 	devices := []string{l.Bridge.Name()}
 	if a == l.host.Addr() { // other hosts may have the same old address, so only this one is served off the bridge
 		devices = []string{"", l.Bridge.Name()} // the kernel picks the newest group that matches
@@ -223,7 +223,7 @@ func (l *listening) listens() []netip.AddrPort {
 func (l *listening) Close() { server.CloseAll(l.packets, l.streams) }
 
 // ServeSegment serves names in a segment's network namespace until ctx ends. It uses the same service address as the default network.
-func (l *Loop) ServeSegment(ctx context.Context, number uint16, segment *netlink.Host) error {
+func (l *Server) ServeSegment(ctx context.Context, number uint16, segment *netlink.Host) error {
 	if !runtime.ServiceRange().Contains(l.address.Addr()) {
 		return nil
 	}
@@ -238,7 +238,7 @@ func (l *Loop) ServeSegment(ctx context.Context, number uint16, segment *netlink
 }
 
 // ServeStack is like ServeSegment, for a user-space network stack.
-func (l *Loop) ServeStack(ctx context.Context, number uint16, s Stack) error {
+func (l *Server) ServeStack(ctx context.Context, number uint16, s Stack) error {
 	var own listening
 	if err := own.listenIn(s, runtime.ServiceAddress()); err != nil {
 		return err
@@ -247,7 +247,7 @@ func (l *Loop) ServeStack(ctx context.Context, number uint16, s Stack) error {
 }
 
 // ListenForClients opens sockets at an address of the stack that WireGuard clients reach. serve answers there until its context ends.
-func (l *Loop) ListenForClients(s *overlay.Host, a netip.Addr) (serve func(context.Context) error, err error) {
+func (l *Server) ListenForClients(s *overlay.Host, a netip.Addr) (serve func(context.Context) error, err error) {
 	at := netip.AddrPortFrom(a, config.PortDNS)
 	packets, err := s.ListenUDP(at)
 	if err != nil {
@@ -262,8 +262,8 @@ func (l *Loop) ListenForClients(s *overlay.Host, a netip.Addr) (serve func(conte
 	}, nil
 }
 
-// Holders returns the records of an address, without those of `weave dns-add ADDRESS`. It returns none on a nil Loop.
-func (l *Loop) Holders(a netip.Addr) (all []dns.Record) {
+// Holders returns the records of an address, without those of `weave dns-add ADDRESS`. It returns none on a nil Server.
+func (l *Server) Holders(a netip.Addr) (all []dns.Record) {
 	if l == nil {
 		return nil
 	}
@@ -285,7 +285,7 @@ const (
 
 // serveAsked starts serving names on any service address that a container looks for. A container keeps the address that it was
 // created with, which may now belong to another host or to none.
-func (l *Loop) serveAsked(ctx context.Context) error {
+func (l *Server) serveAsked(ctx context.Context) error {
 	if l.Cfg.Listen.IsValid() && !l.Cfg.Listen.Addr().IsUnspecified() {
 		return nil
 	}
@@ -316,7 +316,7 @@ func (l *Loop) serveAsked(ctx context.Context) error {
 }
 
 // keepServing serves names at an address until ctx ends. It calls listen for the sockets, if any are needed, and again after a failure.
-func (l *Loop) keepServing(ctx context.Context, a netip.Addr, listen func(context.Context, *listening, netip.Addr) error) {
+func (l *Server) keepServing(ctx context.Context, a netip.Addr, listen func(context.Context, *listening, netip.Addr) error) {
 	const text = "cannot serve DNS at one of the name server's addresses, so queries that go there get no answer"
 	for ; ctx.Err() == nil; wait.Sleep(ctx, listenRetry) {
 		var more listening
@@ -336,7 +336,7 @@ func (l *Loop) keepServing(ctx context.Context, a netip.Addr, listen func(contex
 }
 
 // listenAlso adds a service address, and the sockets that it needs. It listens before it makes the address reachable.
-func (l *Loop) listenAlso(ctx context.Context, more *listening, a netip.Addr) error {
+func (l *Server) listenAlso(ctx context.Context, more *listening, a netip.Addr) error {
 	if l.Stack != nil {
 		if err := more.listenIn(l.Stack, a); err != nil {
 			return err

@@ -13,7 +13,7 @@ import (
 
 // A daemon that serves names on all addresses forwards to none of them, nor to the containers' service address.
 func TestNamesAreNotAskedOfOurselves(t *testing.T) {
-	l := &Loop{Host: Host{
+	l := &Server{ServerConfig: ServerConfig{
 		Name: peer.Name{2, 5: 1}, Cfg: config.NameConfig{Domain: "weave.local", Listen: netip.MustParseAddrPort("0.0.0.0:0")},
 		Own: runtime.ServiceAddress(), Log: slog.New(slog.DiscardHandler),
 	}}

@@ -26,11 +26,11 @@ import (
 	"weave.example/weave/stack"
 )
 
-// Loop owns the dns.Core and the server that reads its index. A nil Loop serves no names, but its methods for looking up and removing names
+// Server owns the dns.Core and the server that reads its index. A nil Server serves no names, but its methods for looking up and removing names
 // may still be called.
-type Loop struct {
+type Server struct {
 	*loop
-	Host
+	ServerConfig
 	index    *dns.Index
 	reported map[peer.Name]uint64
 	carried  peer.Carried
@@ -55,13 +55,13 @@ type (
 	effects = coreloop.Effects[dns.View, dns.Reply]
 )
 
-// Host holds the Loop's dependencies.
-type Host struct {
+// ServerConfig holds the Server's dependencies.
+type ServerConfig struct {
 	Name   peer.Name
 	Joined bool // an earlier run had peers
 	Cfg    config.NameConfig
 	Store  *store.Store
-	Mesh   *mesh.Loop
+	Mesh   *mesh.Mesh
 	Keeper *keeper.Keeper // needed only by Intercept
 	Bridge *netlink.Host  // nil if Stack has the service addresses
 	Stack  Stack
@@ -96,11 +96,11 @@ type Stack interface {
 	ListenNames(at netip.AddrPort) (net.PacketConn, net.Listener, error)
 }
 
-// Open creates the catalogue and opens the server's sockets.
-func Open(ctx context.Context, host Host) (*Loop, error) {
+// OpenServer creates the catalogue and opens the server's sockets.
+func OpenServer(ctx context.Context, host ServerConfig) (*Server, error) {
 	self := host.Mesh.View.Load().Self
 	core := dns.New(dns.Config{Name: host.Name, Incarnation: self.Incarnation, Domain: host.Cfg.Domain, Rand: coreloop.NewRand(), Restoring: true})
-	l := &Loop{Host: host, index: core.Index(), pinsStale: make(chan struct{}, 1)}
+	l := &Server{ServerConfig: host, index: core.Index(), pinsStale: make(chan struct{}, 1)}
 	l.begin(func() bool { return core.Complete() && l.claimsComplete() })
 	l.loadBar()
 	step := func(now time.Time, in dns.Input) effects {
@@ -130,7 +130,7 @@ func Open(ctx context.Context, host Host) (*Loop, error) {
 }
 
 // Run runs the core and the server until ctx ends.
-func (l *Loop) Run(ctx context.Context) error {
+func (l *Server) Run(ctx context.Context) error {
 	l.start.until = time.Now().Add(awaitPeers)
 	defer time.AfterFunc(awaitPeers, l.Wake).Stop()
 	g, ctx := errgroup.WithContext(ctx)
@@ -147,10 +147,10 @@ func (l *Loop) Run(ctx context.Context) error {
 }
 
 // Known reports whether the catalogue is complete enough to deny a name. That is soon after the start, and for good.
-func (l *Loop) Known() bool { return l.start.known.Load() }
+func (l *Server) Known() bool { return l.start.known.Load() }
 
 // look returns inputs for changes of the reachable peers and of the paths to them.
-func (l *Loop) look() (all []dns.Input) {
+func (l *Server) look() (all []dns.Input) {
 	queue.Wake(l.pinsStale) // the claims to single services may have changed
 	if now := l.Mesh.Carried(); !maps.Equal(now, l.carried) {
 		l.carried, all = now, append(all, dns.Carried{Peers: now})
@@ -187,7 +187,7 @@ var (
 )
 
 // Metrics exports the statistics of names and queries to Prometheus.
-type Metrics struct{ Loop *Loop }
+type Metrics struct{ Loop *Server }
 
 // Describe implements prometheus.Collector.
 func (m Metrics) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByCollect(m, ch) }

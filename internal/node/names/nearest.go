@@ -9,14 +9,14 @@ import (
 )
 
 // isLocal implements server.Config.Local. An address from `weave dns-add ADDRESS` is where its other holders are, whichever host has added it.
-func (l *Loop) isLocal(o dns.Owned) bool {
+func (l *Server) isLocal(o dns.Owned) bool {
 	if o.OwnerID != api.Extern {
 		return o.Origin == l.Name
 	}
 	return l.hasLocalHolder(o.Addr)
 }
 
-func (l *Loop) hasLocalHolder(a netip.Addr) bool {
+func (l *Server) hasLocalHolder(a netip.Addr) bool {
 	for o := range l.index.At(a) {
 		if o.OwnerID != api.Extern && o.Origin == l.Name {
 			return true
@@ -26,7 +26,7 @@ func (l *Loop) hasLocalHolder(a netip.Addr) bool {
 }
 
 // Nearest returns the addresses that have a fit holder on this host under one of some names, or all addresses if there are none.
-func (l *Loop) Nearest(names []string, addrs []netip.Addr) []netip.Addr {
+func (l *Server) Nearest(names []string, addrs []netip.Addr) []netip.Addr {
 	var near []netip.Addr
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
 		set := l.setOf(name)

@@ -16,6 +16,6 @@ func TestNearest(t *testing.T) {
 	web := []string{"web"}
 	expect(t, "with an external address", l.Nearest(web, []netip.Addr{host(1), host(3), host(4)}), "[10.32.0.1 10.32.0.3]")
 	expect(t, "without a local one in the network", l.Nearest(web, []netip.Addr{host(4), host(5)}), "[10.32.0.4 10.32.0.5]")
-	expect(t, "without names", (*Loop)(nil).Nearest(web, []netip.Addr{host(4)}), "[10.32.0.4]")
+	expect(t, "without names", (*Server)(nil).Nearest(web, []netip.Addr{host(4)}), "[10.32.0.4]")
 	expect(t, "of another host", l.isLocal(dns.Owned{Origin: otherHost, Entry: &dns.Entry{Record: new(record("d", "web", 5))}}), "false")
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // Operations returns the operations that read the names and the name server's settings.
-func (l *Loop) Operations() []api.Handler {
+func (l *Server) Operations() []api.Handler {
 	return []api.Handler{
 		api.Value(api.ListNames, l.Entries),
 		api.Value(api.GetDomain, l.Cfg.Domain.String),
@@ -19,10 +19,10 @@ func (l *Loop) Operations() []api.Handler {
 }
 
 // Entries implements api.ListNames.
-func (l *Loop) Entries() []api.DNSEntry { return l.report().Entries }
+func (l *Server) Entries() []api.DNSEntry { return l.report().Entries }
 
 // Describe adds the names to the host's description.
-func (l *Loop) Describe(_ context.Context, d *api.Description) {
+func (l *Server) Describe(_ context.Context, d *api.Description) {
 	if d.Wants(api.WithContainers) {
 		d.Names = l.Hosted()
 	}
@@ -32,7 +32,7 @@ func (l *Loop) Describe(_ context.Context, d *api.Description) {
 }
 
 // report returns the DNS part of the status.
-func (l *Loop) report() *api.DNS {
+func (l *Server) report() *api.DNS {
 	d := &api.DNS{Domain: l.Cfg.Domain.String(), Upstream: []string{}, TTL: int(l.Cfg.TTL.Seconds()), Entries: []api.DNSEntry{}}
 	if l.address.IsValid() {
 		d.Address = l.address.String()
@@ -47,7 +47,7 @@ func (l *Loop) report() *api.DNS {
 	for _, e := range l.index.Entries() {
 		out := api.DNSEntry{
 			Hostname: e.Name + ".", Origin: e.Origin.String(), ContainerID: e.OwnerID, Address: e.Addr.String(), Version: int(e.Version),
-			Health: Shown(e.Health),
+			Health: ShownHealth(e.Health),
 		}
 		if e.Dead {
 			out.Tombstone = e.Died.Unix()

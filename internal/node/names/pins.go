@@ -25,7 +25,7 @@ const (
 )
 
 // FollowPins updates the pins of all namespaces after each change of names or networks, and once more when ctx ends.
-func (l *Loop) FollowPins(ctx context.Context, current func() map[runtime.Identity]Pins) error {
+func (l *Server) FollowPins(ctx context.Context, current func() map[runtime.Identity]Pins) error {
 	for last := false; !last; {
 		select {
 		case <-ctx.Done():
@@ -47,7 +47,7 @@ func (l *Loop) FollowPins(ctx context.Context, current func() map[runtime.Identi
 }
 
 // pin gives the pins that have changed to the kernel and the keeper. It returns the last failure.
-func (l *Loop) pin(all map[runtime.Identity]Pins) (err error) {
+func (l *Server) pin(all map[runtime.Identity]Pins) (err error) {
 	l.interceptions.mu.Lock()
 	defer l.interceptions.mu.Unlock()
 	for id, x := range l.interceptions.running {

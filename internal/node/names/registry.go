@@ -18,19 +18,19 @@ import (
 // containers do.
 const namePrefix = "name/"
 
-// New is the health of a container that its engine is still starting, so that it is not known whether it has a health check. Users do not
+// HealthNew is the health of a container that its engine is still starting, so that it is not known whether it has a health check. Users do not
 // see it.
-const New = "new"
+const HealthNew = "new"
 
-// Shown returns a health as users see it.
-func Shown(health string) string {
-	if health == New {
+// ShownHealth returns a health as users see it.
+func ShownHealth(health string) string {
+	if health == HealthNew {
 		return ""
 	}
 	return health
 }
 
-// registry is the Loop's state for local names.
+// registry is the Server's state for local names.
 type registry struct {
 	bar        bar
 	publishing sync.Mutex // keeps Refresh from bringing back a removed record, and Add from bringing back an earlier health
@@ -42,7 +42,7 @@ func keyOf(r dns.Record) string {
 }
 
 // Registered returns the local records of an owner ID, with canonical names and without services.
-func (l *Loop) Registered(ownerID string) []dns.Record {
+func (l *Server) Registered(ownerID string) []dns.Record {
 	if l == nil {
 		return nil
 	}
@@ -50,7 +50,7 @@ func (l *Loop) Registered(ownerID string) []dns.Record {
 }
 
 // Of returns the local names of an owner ID, both with and without the domain.
-func (l *Loop) Of(ownerID string) []string {
+func (l *Server) Of(ownerID string) []string {
 	var names []string
 	for _, r := range l.Registered(ownerID) {
 		names = append(names, r.Name)
@@ -59,7 +59,7 @@ func (l *Loop) Of(ownerID string) []string {
 }
 
 // Spellings returns qualified names as Of does once they are registered. It leaves out wildcards, which do not identify their holders.
-func (l *Loop) Spellings(names []string) (out []string) {
+func (l *Server) Spellings(names []string) (out []string) {
 	for i := 0; l != nil && i < len(names); i++ {
 		if name := dns.Canonical(names[i]); !dns.IsWildcard(name) {
 			out = append(out, name, strings.TrimSuffix(name, "."+string(l.Cfg.Domain)))
@@ -70,7 +70,7 @@ func (l *Loop) Spellings(names []string) (out []string) {
 }
 
 // saved returns the stored records with the given owner ID and canonical name, from their keys. An empty string matches everything.
-func (l *Loop) saved(ownerID, name string) (out []dns.Record) {
+func (l *Server) saved(ownerID, name string) (out []dns.Record) {
 	prefix := namePrefix
 	if ownerID != "" {
 		prefix += ownerID + "\x00" + name
@@ -91,7 +91,7 @@ func (l *Loop) saved(ownerID, name string) (out []dns.Record) {
 }
 
 // Hosted returns the names that this host has registered.
-func (l *Loop) Hosted() (all []api.HostedName) {
+func (l *Server) Hosted() (all []api.HostedName) {
 	for _, r := range l.saved("", "") {
 		all = append(all, api.HostedName{Name: r.Name, Address: r.Addr, Owner: r.OwnerID})
 	}
@@ -99,7 +99,7 @@ func (l *Loop) Hosted() (all []api.HostedName) {
 }
 
 // Add saves records and then registers them. If the core refuses one, it adds none, and those that were registered before stay.
-func (l *Loop) Add(ctx context.Context, records []dns.Record) error {
+func (l *Server) Add(ctx context.Context, records []dns.Record) error {
 	records = slices.DeleteFunc(l.allowed(records), func(r dns.Record) bool { return !l.Cfg.Domain.Holds(dns.Canonical(r.Name)) })
 	if len(records) == 0 {
 		return nil
@@ -131,12 +131,12 @@ func (l *Loop) Add(ctx context.Context, records []dns.Record) error {
 }
 
 // serves reports whether the catalogue has a record with r's owner, name and address.
-func (l *Loop) serves(r dns.Record) bool {
+func (l *Server) serves(r dns.Record) bool {
 	return slices.ContainsFunc(l.At(r.OwnerID, r.Addr), func(name string) bool { return dns.Canonical(name) == dns.Canonical(r.Name) })
 }
 
 // publish passes records to the core, with their owners' health. l.publishing must be held.
-func (l *Loop) publish(ctx context.Context, records []dns.Record) (dns.Reply, error) {
+func (l *Server) publish(ctx context.Context, records []dns.Record) (dns.Reply, error) {
 	for i := 0; l.HealthOf != nil && i < len(records); i++ {
 		records[i].Health = l.HealthOf(records[i].OwnerID)
 	}
@@ -144,7 +144,7 @@ func (l *Loop) publish(ctx context.Context, records []dns.Record) (dns.Reply, er
 }
 
 // Refresh publishes an owner's records again after its health has changed.
-func (l *Loop) Refresh(ctx context.Context, ownerID string) error {
+func (l *Server) Refresh(ctx context.Context, ownerID string) error {
 	if l == nil {
 		return nil
 	}
@@ -155,7 +155,7 @@ func (l *Loop) Refresh(ctx context.Context, ownerID string) error {
 }
 
 // Records is like Registered, but returns the records as they were added.
-func (l *Loop) Records(ownerID string) (out []dns.Record) {
+func (l *Server) Records(ownerID string) (out []dns.Record) {
 	if l == nil {
 		return nil
 	}
@@ -167,7 +167,7 @@ func (l *Loop) Records(ownerID string) (out []dns.Record) {
 }
 
 // Register registers each name for each address.
-func (l *Loop) Register(ctx context.Context, ownerID string, names []string, list []netip.Prefix) error {
+func (l *Server) Register(ctx context.Context, ownerID string, names []string, list []netip.Prefix) error {
 	if l == nil {
 		return nil
 	}
@@ -181,7 +181,7 @@ func (l *Loop) Register(ctx context.Context, ownerID string, names []string, lis
 }
 
 // Unregister removes the matching local records. An empty string or an invalid address matches everything.
-func (l *Loop) Unregister(ctx context.Context, ownerID, name string, addr netip.Addr) error {
+func (l *Server) Unregister(ctx context.Context, ownerID, name string, addr netip.Addr) error {
 	name = dns.Canonical(name)
 	var gone []store.Save
 	var ownerIDs []string
@@ -201,12 +201,12 @@ func (l *Loop) Unregister(ctx context.Context, ownerID, name string, addr netip.
 }
 
 // UnregisterAll removes all of a holder's names.
-func (l *Loop) UnregisterAll(ctx context.Context, ownerID string) {
+func (l *Server) UnregisterAll(ctx context.Context, ownerID string) {
 	l.UnregisterNames(ctx, ownerID, []netip.Prefix{{}}) // an invalid address matches all
 }
 
 // UnregisterNames removes a holder's names for the listed addresses.
-func (l *Loop) UnregisterNames(ctx context.Context, ownerID string, list []netip.Prefix) {
+func (l *Server) UnregisterNames(ctx context.Context, ownerID string, list []netip.Prefix) {
 	if l == nil || ownerID == "" {
 		return
 	}
@@ -218,7 +218,7 @@ func (l *Loop) UnregisterNames(ctx context.Context, ownerID string, list []netip
 }
 
 // Restore registers the saved names again after a restart. It deletes those of holders that are no longer alive.
-func (l *Loop) Restore(ctx context.Context, alive func(ownerID string) bool) error {
+func (l *Server) Restore(ctx context.Context, alive func(ownerID string) bool) error {
 	if l == nil {
 		return nil
 	}
@@ -234,7 +234,7 @@ func (l *Loop) Restore(ctx context.Context, alive func(ownerID string) bool) err
 }
 
 // Check returns an error if one of the names cannot be registered.
-func (l *Loop) Check(names []string) error {
+func (l *Server) Check(names []string) error {
 	if l == nil && len(names) > 0 {
 		return api.Invalid("names are switched off (--no-dns)")
 	}
@@ -251,7 +251,7 @@ func (l *Loop) Check(names []string) error {
 }
 
 // Foreign returns a warning for each name outside the domain.
-func (l *Loop) Foreign(names []string) (warnings []string) {
+func (l *Server) Foreign(names []string) (warnings []string) {
 	for _, name := range l.Qualify(names) {
 		if domain := l.Cfg.Domain; !domain.Holds(dns.Canonical(name)) {
 			warnings = append(warnings, fmt.Sprintf("the name %s is not registered: names of this network end in %s", name, domain))
@@ -261,7 +261,7 @@ func (l *Loop) Foreign(names []string) (warnings []string) {
 }
 
 // Qualify appends the domain to single-label names and drops empty ones.
-func (l *Loop) Qualify(names []string) []string {
+func (l *Server) Qualify(names []string) []string {
 	var domain dns.Domain
 	if l != nil {
 		domain = l.Cfg.Domain
@@ -276,10 +276,10 @@ func (l *Loop) Qualify(names []string) []string {
 }
 
 // Len returns the number of live records on the network.
-func (l *Loop) Len() int { return l.index.Len() }
+func (l *Server) Len() int { return l.index.Len() }
 
 // Lookup returns the records of a name, given in short or full form. A full name without any gets those of its wildcard.
-func (l *Loop) Lookup(name string) []dns.Record {
+func (l *Server) Lookup(name string) []dns.Record {
 	if l == nil {
 		return nil
 	}
@@ -296,12 +296,12 @@ func (l *Loop) Lookup(name string) []dns.Record {
 }
 
 // Has reports whether a canonical name has a visible address.
-func (l *Loop) Has(name string, visible func(netip.Addr) bool) bool {
+func (l *Server) Has(name string, visible func(netip.Addr) bool) bool {
 	set := l.setOf(name)
 	return set != nil && slices.ContainsFunc(set.Entries, func(o dns.Owned) bool { return visible(o.Addr) })
 }
 
-func (l *Loop) setOf(name string) *dns.Set {
+func (l *Server) setOf(name string) *dns.Set {
 	if l == nil {
 		return nil
 	}
@@ -309,7 +309,7 @@ func (l *Loop) setOf(name string) *dns.Set {
 }
 
 // Fit returns the addresses whose holders are fit under all of some names, or all addresses if there are none.
-func (l *Loop) Fit(names []string, addrs []netip.Addr) []netip.Addr {
+func (l *Server) Fit(names []string, addrs []netip.Addr) []netip.Addr {
 	fit := slices.Clone(addrs)
 	for _, name := range names {
 		if set := l.setOf(name); set != nil {
@@ -323,7 +323,7 @@ func (l *Loop) Fit(names []string, addrs []netip.Addr) []netip.Addr {
 }
 
 // At returns a holder's names for an address.
-func (l *Loop) At(ownerID string, a netip.Addr) []string {
+func (l *Server) At(ownerID string, a netip.Addr) []string {
 	if l == nil {
 		return nil
 	}
@@ -337,12 +337,12 @@ func (l *Loop) At(ownerID string, a netip.Addr) []string {
 }
 
 // NameServer returns the domain, and the name server's address for containers.
-func (l *Loop) NameServer() (string, netip.AddrPort) { return l.Cfg.Domain.String(), l.address }
+func (l *Server) NameServer() (string, netip.AddrPort) { return l.Cfg.Domain.String(), l.address }
 
 // OnChange subscribes to changes of this host's names. f gets their owners' IDs, and must not block. OnChange must be called before Run.
-func (l *Loop) OnChange(f func(ownerIDs ...string)) { l.onChange = append(l.onChange, f) }
+func (l *Server) OnChange(f func(ownerIDs ...string)) { l.onChange = append(l.onChange, f) }
 
-func (l *Loop) changed(ownerIDs ...string) {
+func (l *Server) changed(ownerIDs ...string) {
 	for _, f := range l.onChange {
 		f(ownerIDs...)
 	}

@@ -45,12 +45,12 @@ func openStore(t *testing.T) *store.Store {
 	return st
 }
 
-// runLoop runs the core of a Loop without peers. A second call with the same store stands for a restart.
-func runLoop(t *testing.T, st *store.Store) *Loop {
+// runLoop runs the core of a Server without peers. A second call with the same store stands for a restart.
+func runLoop(t *testing.T, st *store.Store) *Server {
 	t.Helper()
-	m, self := &mesh.Loop{}, peer.PeerView{Name: thisHost, Incarnation: 1}
+	m, self := &mesh.Mesh{}, peer.PeerView{Name: thisHost, Incarnation: 1}
 	m.View.Store(&peer.View{Self: self, Peers: []*peer.PeerView{&self}})
-	l, err := Open(t.Context(), Host{
+	l, err := OpenServer(t.Context(), ServerConfig{
 		Name: thisHost, Cfg: config.NameConfig{Domain: "weave.local", Listen: netip.MustParseAddrPort("127.0.0.1:0")},
 		Store: st, Mesh: m, Log: slog.New(slog.DiscardHandler),
 	})
@@ -68,7 +68,7 @@ func record(ownerID, label string, n byte) dns.Record {
 }
 
 // contents returns the records as "owner:label:n". It checks that the catalogue and the state file have the same.
-func contents(t *testing.T, l *Loop) string {
+func contents(t *testing.T, l *Server) string {
 	t.Helper()
 	short := func(ownerID, name string, a netip.Addr) string {
 		return fmt.Sprintf("%s:%s:%d", ownerID, strings.TrimSuffix(dns.Canonical(name), ".weave.local"), a.As4()[3])
@@ -178,7 +178,7 @@ func TestFitFollowsHealth(t *testing.T) {
 	must(t, l.Add(t.Context(), []dns.Record{record("a", "db", 1), record("b", "db", 2)}))
 	for _, c := range []struct{ a, b, want string }{
 		{"unhealthy", "", "[10.32.0.2]"},
-		{"", New, "[10.32.0.1]"},
+		{"", HealthNew, "[10.32.0.1]"},
 		{"paused", "starting", "[10.32.0.1 10.32.0.2]"},
 		{"", "", "[10.32.0.1 10.32.0.2]"},
 	} {
@@ -189,7 +189,7 @@ func TestFitFollowsHealth(t *testing.T) {
 }
 
 func TestSpellingOfNames(t *testing.T) {
-	l := &Loop{Cfg: config.NameConfig{Domain: "weave.local"}}
+	l := &Server{Cfg: config.NameConfig{Domain: "weave.local"}}
 	for _, c := range []struct {
 		name, spellings string
 		valid, foreign  bool
@@ -211,7 +211,7 @@ func TestSpellingOfNames(t *testing.T) {
 }
 
 func TestWithoutNames(t *testing.T) {
-	var l *Loop
+	var l *Server
 	if err := l.Check([]string{"db"}); api.KindOf(err) != api.KindInvalid {
 		t.Errorf("got %v, want an invalid request", err)
 	}

@@ -35,7 +35,7 @@ type start struct {
 }
 
 // begin loads the peers of the previous run.
-func (l *Loop) begin(complete func() bool) {
+func (l *Server) begin(complete func() bool) {
 	s := &l.start
 	text, saved := l.Store.Get(keyPeers)
 	s.began, s.complete, s.hadSome = time.Now(), complete, l.Joined && !saved
@@ -47,7 +47,7 @@ func (l *Loop) begin(complete func() bool) {
 }
 
 // savePeers saves the reachable peers for the next run.
-func (l *Loop) savePeers() {
+func (l *Server) savePeers() {
 	text := []byte{' '} // not nil, which would delete the key
 	for _, n := range slices.SortedFunc(maps.Keys(l.reported), peer.Name.Compare) {
 		if n != l.Name {
@@ -58,7 +58,7 @@ func (l *Loop) savePeers() {
 }
 
 // claimsComplete reports whether the reachable peers have listed their claims.
-func (l *Loop) claimsComplete() bool {
+func (l *Server) claimsComplete() bool {
 	if l.Claims == nil {
 		return true
 	}
@@ -99,7 +99,7 @@ func isTarget(v *peer.View, address string) bool {
 }
 
 // review makes the catalogue known if nothing is lacking, or if only peers are and the wait for them is over.
-func (l *Loop) review(now time.Time) {
+func (l *Server) review(now time.Time) {
 	s := &l.start
 	if l.Known() || !s.restored {
 		return
@@ -112,14 +112,14 @@ func (l *Loop) review(now time.Time) {
 }
 
 // Announce lets other peers learn the local names. Call it once those of the previous run are registered again.
-func (l *Loop) Announce(ctx context.Context) {
+func (l *Server) Announce(ctx context.Context) {
 	if l != nil {
 		_, _ = l.Call(ctx, dns.Restored{}) // fails only when ctx ends
 	}
 }
 
 // Prune removes the names of holders that are no longer alive.
-func (l *Loop) Prune(ctx context.Context, alive func(ownerID string) bool) {
+func (l *Server) Prune(ctx context.Context, alive func(ownerID string) bool) {
 	if l == nil {
 		return
 	}

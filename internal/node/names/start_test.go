@@ -46,7 +46,7 @@ func TestWhenNamesAreKnown(t *testing.T) {
 		"the wait for peers is over":   {restored: true, late: true, want: true},
 		"local names are not restored": {met: true, complete: true, late: true},
 	} {
-		l := &Loop{Store: st, Log: slog.New(slog.DiscardHandler)}
+		l := &Server{Store: st, Log: slog.New(slog.DiscardHandler)}
 		l.start = start{until: until, restored: c.restored, met: c.met, complete: func() bool { return c.complete }}
 		if l.review(until.Add(-1)); c.late {
 			l.review(until)
@@ -69,7 +69,7 @@ func TestPeersAreSavedForTheNextRun(t *testing.T) {
 		{"with a peer", map[peer.Name]uint64{thisHost: 1, otherHost: 1}, []peer.Name{otherHost}, false},
 		{"alone", map[peer.Name]uint64{thisHost: 1}, nil, false},
 	} {
-		l := &Loop{Name: thisHost, Joined: true, Store: st, reported: c.reachable}
+		l := &Server{Name: thisHost, Joined: true, Store: st, reported: c.reachable}
 		if c.reachable != nil {
 			l.savePeers()
 		}

@@ -23,11 +23,11 @@ import (
 type Registrar struct {
 	Cfg       config.Config
 	Records   *records.Records
-	Residents *residents.Table
+	Residents *residents.Residents
 	Ports     *ports.Ports
 	Bridge    *netlink.Host // nil without root
-	Names     *names.Loop   // nil if names are not served
-	Health    *health.Monitor
+	Names     *names.Server // nil if names are not served
+	Health    *health.HealthMonitor
 	Singles   *singles.Claims
 	Log       *slog.Logger
 

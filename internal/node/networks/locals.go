@@ -11,7 +11,7 @@ import (
 
 // SetLocals sets the subnets that this host uses outside of weave, as far as one source knows them, and reports whether they have changed.
 // If two sources have the same subnet, the one whose name sorts first describes it.
-func (l *Loop) SetLocals(source string, list []networks.Local) (changed bool) {
+func (l *Catalogue) SetLocals(source string, list []networks.Local) (changed bool) {
 	list = networks.Reduce(list)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -24,7 +24,7 @@ func (l *Loop) SetLocals(source string, list []networks.Local) (changed bool) {
 }
 
 // allLocals returns the local subnets of all sources. The caller holds l.mu.
-func (l *Loop) allLocals() (all []networks.Local) {
+func (l *Catalogue) allLocals() (all []networks.Local) {
 	for _, source := range slices.Sorted(maps.Keys(l.locals)) {
 		all = append(all, l.locals[source]...)
 	}
@@ -32,13 +32,13 @@ func (l *Loop) allLocals() (all []networks.Local) {
 }
 
 // Locals returns the subnets that this host uses outside of weave, and those that any host does.
-func (l *Loop) Locals() (own, all []netip.Prefix) {
+func (l *Catalogue) Locals() (own, all []netip.Prefix) {
 	v := l.View()
 	return l.only(v).Taken(), v.Taken()
 }
 
 // only returns a view that has nothing but this host's local subnets.
-func (l *Loop) only(v *networks.View) *networks.View {
+func (l *Catalogue) only(v *networks.View) *networks.View {
 	i := slices.IndexFunc(v.Hosts, func(h networks.HostLocals) bool { return h.Name == l.self })
 	if i < 0 {
 		return &networks.View{}
@@ -47,7 +47,7 @@ func (l *Loop) only(v *networks.View) *networks.View {
 }
 
 // collisions returns the warnings that concern this host, in the order of the networks: it has created the network, or uses its subnet.
-func (l *Loop) collisions(v *networks.View) (list []string) {
+func (l *Catalogue) collisions(v *networks.View) (list []string) {
 	own := l.only(v)
 	for _, s := range v.Networks {
 		among := own
@@ -62,7 +62,7 @@ func (l *Loop) collisions(v *networks.View) (list []string) {
 }
 
 // logCollisions logs each warning when it appears.
-func (l *Loop) logCollisions(v *networks.View) {
+func (l *Catalogue) logCollisions(v *networks.View) {
 	now := l.collisions(v)
 	for _, warning := range now {
 		if !slices.Contains(l.warned, warning) {
@@ -73,6 +73,6 @@ func (l *Loop) logCollisions(v *networks.View) {
 }
 
 // describeCollisions adds this host's warnings to its problems.
-func (l *Loop) describeCollisions(d *api.Description) {
+func (l *Catalogue) describeCollisions(d *api.Description) {
 	d.AddProblems(api.ProblemSubnet, l.collisions(l.View())...)
 }

@@ -21,12 +21,12 @@ import (
 
 const savePrefix = "network/" // of records in the state file
 
-// Loop owns networks.Core.
-type Loop struct {
-	*loop
+// Catalogue owns networks.Core.
+type Catalogue struct {
+	*catalogueLoop
 	core     *networks.Core
 	self     peer.Name
-	mesh     *mesh.Loop
+	mesh     *mesh.Mesh
 	store    *store.Store
 	log      *slog.Logger
 	reported map[peer.Name]networks.Peer
@@ -47,22 +47,22 @@ type Loop struct {
 }
 
 type (
-	loop    = coreloop.Loop[networks.Input, networks.View, reply]
-	driver  = coreloop.Driver[networks.Input, networks.View, reply]
-	effects = coreloop.Effects[networks.View, reply]
+	catalogueLoop    = coreloop.Loop[networks.Input, networks.View, catalogueReply]
+	catalogueDriver  = coreloop.Driver[networks.Input, networks.View, catalogueReply]
+	catalogueEffects = coreloop.Effects[networks.View, catalogueReply]
 )
 
-// reply is a reply of the core. creates is set if it confirms a new network.
-type reply struct {
+// catalogueReply is a reply of the core. creates is set if it confirms a new network.
+type catalogueReply struct {
 	networks.Reply
 	creates bool
 }
 
-// Open loads the saved networks and returns the Loop. It takes the host's identity from the mesh, and only the ranges from cfg.
-func Open(cfg networks.Config, st *store.Store, m *mesh.Loop, frames Frames, log *slog.Logger) *Loop {
+// OpenCatalogue loads the saved networks and returns the Catalogue. It takes the host's identity from the mesh, and only the ranges from cfg.
+func OpenCatalogue(cfg networks.Config, st *store.Store, m *mesh.Mesh, frames Frames, log *slog.Logger) *Catalogue {
 	self := m.View.Load().Self
 	cfg.Name, cfg.Nickname, cfg.Incarnation, cfg.Rand = self.Name, self.Nickname, self.Incarnation, coreloop.NewRand()
-	l := &Loop{
+	l := &Catalogue{
 		core: networks.New(cfg), self: self.Name, mesh: m, store: st, frames: frames, log: log, locals: map[string][]networks.Local{},
 		faults: map[string]string{}, uses: map[string]int{}, watchers: map[chan struct{}]bool{}, coming: map[*networks.Occupant]bool{},
 	}
@@ -71,7 +71,7 @@ func Open(cfg networks.Config, st *store.Store, m *mesh.Loop, frames Frames, log
 			log.Warn("cannot restore a saved network; other hosts may still have it", "key", s.Key, "err", err)
 		}
 	}
-	l.loop = coreloop.New(driver{
+	l.catalogueLoop = coreloop.New(catalogueDriver{
 		Step: l.step, Deadline: l.core.Deadline, Look: l.poll, Tick: networks.Tick{}, Refuse: l.refuse,
 		SendsUnsaved: true, // other hosts exchange no frames with one whose occupants they lack
 		Message:      func(from peer.Name, data []byte) networks.Input { return networks.Message{From: from, Data: data} },
@@ -81,15 +81,15 @@ func Open(cfg networks.Config, st *store.Store, m *mesh.Loop, frames Frames, log
 	return l
 }
 
-func (l *Loop) step(now time.Time, in networks.Input) effects {
+func (l *Catalogue) step(now time.Time, in networks.Input) catalogueEffects {
 	fx := l.core.Step(now, in)
-	out := effects{Publish: fx.Publish, Send: fx.Send}
+	out := catalogueEffects{Publish: fx.Publish, Send: fx.Send}
 	for _, s := range fx.Save {
 		out.Save = append(out.Save, store.Save{Key: savePrefix + s.ID, Value: s.Value})
 	}
 	if fx.Reply != nil {
 		_, creates := in.(networks.Create)
-		out.Reply = &reply{*fx.Reply, creates && fx.Reply.Fault == "" && !fx.Reply.Joined}
+		out.Reply = &catalogueReply{*fx.Reply, creates && fx.Reply.Fault == "" && !fx.Reply.Joined}
 	}
 	if fx.Publish != nil {
 		out.After = append(out.After, func(context.Context) { l.published(fx.Publish) })
@@ -98,17 +98,17 @@ func (l *Loop) step(now time.Time, in networks.Input) effects {
 }
 
 // refuse handles a failed save: it turns the reply for a new network into an error and schedules the network's removal.
-func (l *Loop) refuse(r reply, err error) reply {
+func (l *Catalogue) refuse(r catalogueReply, err error) catalogueReply {
 	if !r.creates {
 		return r
 	}
 	l.undo = append(l.undo, r.Network.ID)
 	l.Wake()
-	return reply{Fault: fmt.Sprint("the network was not created: ", err)}
+	return catalogueReply{Fault: fmt.Sprint("the network was not created: ", err)}
 }
 
 // poll returns inputs for what has changed: occupants, peers, the kernel path, networks to remove, numbers of containers and local subnets.
-func (l *Loop) poll() (out []networks.Input) {
+func (l *Catalogue) poll() (out []networks.Input) {
 	out = append(out, l.pollOccupants()) // first, see networks.Occupy; the log ignores an equal list
 	v, now := l.mesh.View.Load(), map[peer.Name]networks.Peer{}
 	for _, p := range v.Peers {
@@ -143,7 +143,7 @@ func (l *Loop) poll() (out []networks.Input) {
 }
 
 // published passes on the agreed segments, logs new faults and collisions, and wakes the watchers.
-func (l *Loop) published(v *networks.View) {
+func (l *Catalogue) published(v *networks.View) {
 	l.frames.Agree(v.Agreed, v.Disputed())
 	faults := map[string]string{}
 	for _, s := range v.Networks {
@@ -165,7 +165,7 @@ func (l *Loop) published(v *networks.View) {
 
 // Create creates a network on all hosts, or joins the one with the same name if that has all requested properties. If ctx ends first, a
 // network that was just created is removed again.
-func (l *Loop) Create(ctx context.Context, c networks.Create) (n networks.Network, joined bool, err error) {
+func (l *Catalogue) Create(ctx context.Context, c networks.Create) (n networks.Network, joined bool, err error) {
 	r, err := l.ask(ctx, c)
 	if err == nil && r.creates && ctx.Err() != nil { // the caller has given up
 		err = errors.Join(ctx.Err(), l.Remove(context.WithoutCancel(ctx), r.Network.ID))
@@ -177,22 +177,22 @@ func (l *Loop) Create(ctx context.Context, c networks.Create) (n networks.Networ
 }
 
 // Remove removes a network on all hosts. It fails while any host has containers in it.
-func (l *Loop) Remove(ctx context.Context, id string) error {
+func (l *Catalogue) Remove(ctx context.Context, id string) error {
 	_, err := l.ask(ctx, networks.Remove{ID: id})
 	return err
 }
 
 // Self returns the name under which this host creates and uses networks.
-func (l *Loop) Self() peer.Name { return l.self }
+func (l *Catalogue) Self() peer.Name { return l.self }
 
 // List returns all networks, the oldest first.
-func (l *Loop) List() networks.List { return l.View().Networks }
+func (l *Catalogue) List() networks.List { return l.View().Networks }
 
 // Get returns the network with this ID or name, or nil.
-func (l *Loop) Get(which string) *networks.Network { return l.List().Get(which) }
+func (l *Catalogue) Get(which string) *networks.Network { return l.List().Get(which) }
 
 // Watch returns a channel that is signalled once at the start and whenever List changes. Signals are coalesced. stop ends them.
-func (l *Loop) Watch() (changed <-chan struct{}, stop func()) {
+func (l *Catalogue) Watch() (changed <-chan struct{}, stop func()) {
 	ch := make(chan struct{}, 1)
 	queue.Wake(ch)
 	l.mu.Lock()
@@ -206,7 +206,7 @@ func (l *Loop) Watch() (changed <-chan struct{}, stop func()) {
 }
 
 // SetUse sets the number of containers that this host has in a network. After a start the number is zero.
-func (l *Loop) SetUse(id string, containers int) {
+func (l *Catalogue) SetUse(id string, containers int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.uses[id] = containers
@@ -214,7 +214,7 @@ func (l *Loop) SetUse(id string, containers int) {
 }
 
 // ask passes a request to the core and waits for the reply.
-func (l *Loop) ask(ctx context.Context, in networks.Input) (reply, error) {
+func (l *Catalogue) ask(ctx context.Context, in networks.Input) (catalogueReply, error) {
 	r, err := l.Call(ctx, in)
 	if err == nil && r.Fault != "" {
 		err = api.Invalid(r.Fault)
@@ -226,7 +226,7 @@ func (l *Loop) ask(ctx context.Context, in networks.Input) (reply, error) {
 const ConflictRemedy = "; stop or disconnect its containers, and remove it from each engine that still has it"
 
 // DescribeConflicts adds a problem for each network that has a fault.
-func (l *Loop) DescribeConflicts(d *api.Description) {
+func (l *Catalogue) DescribeConflicts(d *api.Description) {
 	for _, n := range l.List() {
 		if n.Fault != "" {
 			d.AddProblems(api.ProblemSubnet, fmt.Sprintf("the network %s that was created on %s starts no containers: %s%s", n.Name, n.Host, n.Fault, ConflictRemedy))
@@ -235,7 +235,7 @@ func (l *Loop) DescribeConflicts(d *api.Description) {
 }
 
 // Describe adds the networks to the host's description.
-func (l *Loop) Describe(_ context.Context, d *api.Description) {
+func (l *Catalogue) Describe(_ context.Context, d *api.Description) {
 	l.describeCollisions(d)
 	l.describeStrays(d)
 	for _, n := range l.List() {

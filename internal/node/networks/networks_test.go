@@ -16,9 +16,9 @@ import (
 	"weave.example/weave/runtime/networks"
 )
 
-// host is a loop on a real state file, with a mesh that only carries messages.
-type host struct {
-	*Loop
+// catalogueHost is a loop on a real state file, with a mesh that only carries messages.
+type catalogueHost struct {
+	*Catalogue
 	file *store.Store
 	stop func()
 }
@@ -27,13 +27,13 @@ type noFrames struct{}
 
 func (noFrames) Agree(map[peer.Name][]uint16, []uint16) {}
 
-func newHost(t *testing.T, self int, dir string, occupants ...func() []networks.Occupant) *host {
+func newHost(t *testing.T, self int, dir string, occupants ...func() []networks.Occupant) *catalogueHost {
 	t.Helper()
 	st, err := store.Open(filepath.Join(dir, "weave.db"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &mesh.Loop{In: make(chan peer.Input, 256)}
+	m := &mesh.Mesh{In: make(chan peer.Input, 256)}
 	v := &peer.View{}
 	for i, nick := range []string{"one", "two"} {
 		p := &peer.PeerView{Name: peer.Name{2, byte(i + 1)}, Nickname: nick, Incarnation: 1}
@@ -42,7 +42,7 @@ func newHost(t *testing.T, self int, dir string, occupants ...func() []networks.
 		}
 	}
 	m.View.Store(v)
-	l := Open(networks.Config{Range: netip.MustParsePrefix("10.32.0.0/12")}, st, m, noFrames{}, slog.New(slog.DiscardHandler))
+	l := OpenCatalogue(networks.Config{Range: netip.MustParsePrefix("10.32.0.0/12")}, st, m, noFrames{}, slog.New(slog.DiscardHandler))
 	for _, list := range occupants {
 		l.AddOccupants(list)
 	}
@@ -61,12 +61,12 @@ func newHost(t *testing.T, self int, dir string, occupants ...func() []networks.
 		st.Close()
 	})
 	t.Cleanup(stop)
-	return &host{l, st, stop}
+	return &catalogueHost{l, st, stop}
 }
 
 // connect carries the messages of two hosts.
-func connect(t *testing.T, a, b *host) {
-	for _, c := range []struct{ from, to *host }{{a, b}, {b, a}} {
+func connect(t *testing.T, a, b *catalogueHost) {
+	for _, c := range []struct{ from, to *catalogueHost }{{a, b}, {b, a}} {
 		name := c.from.mesh.View.Load().Self.Name
 		go func() {
 			for {
@@ -82,7 +82,7 @@ func connect(t *testing.T, a, b *host) {
 }
 
 // until waits for a change that brings a network into the expected state.
-func until(t *testing.T, l *host, name string, good func(*networks.Network) bool) {
+func until(t *testing.T, l *catalogueHost, name string, good func(*networks.Network) bool) {
 	t.Helper()
 	changed, stop := l.Watch()
 	defer stop()

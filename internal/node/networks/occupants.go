@@ -27,10 +27,12 @@ type Frames interface {
 
 // AddOccupants adds a source of this host's occupants. Wake must be called after each change of its list. AddOccupants must be called
 // before Run.
-func (l *Loop) AddOccupants(list func() []networks.Occupant) { l.sources = append(l.sources, list) }
+func (l *Catalogue) AddOccupants(list func() []networks.Occupant) {
+	l.sources = append(l.sources, list)
+}
 
 // wired returns the occupants of all sources.
-func (l *Loop) wired() (all []networks.Occupant) {
+func (l *Catalogue) wired() (all []networks.Occupant) {
 	for _, list := range l.sources {
 		all = append(all, list()...)
 	}
@@ -38,7 +40,7 @@ func (l *Loop) wired() (all []networks.Occupant) {
 }
 
 // pollOccupants returns this host's occupants. It reads those that are coming first, so that none is missed on its way to a source.
-func (l *Loop) pollOccupants() networks.Occupy {
+func (l *Catalogue) pollOccupants() networks.Occupy {
 	var all []networks.Occupant
 	l.mu.Lock()
 	for o := range l.coming {
@@ -50,7 +52,7 @@ func (l *Loop) pollOccupants() networks.Occupy {
 
 // Occupy announces an interface that is about to be created, and waits until its segment has no strays. It returns the segment, which may
 // have changed since the caller read it. The caller must call done once a source lists the occupant, or never will.
-func (l *Loop) Occupy(ctx context.Context, o networks.Occupant) (segment uint16, done func(), err error) {
+func (l *Catalogue) Occupy(ctx context.Context, o networks.Occupant) (segment uint16, done func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, strayTimeout)
 	defer cancel()
 	coming := new(networks.Occupant)
@@ -84,7 +86,7 @@ func (l *Loop) Occupy(ctx context.Context, o networks.Occupant) (segment uint16,
 
 // Contested returns an error if a new interface in a segment could receive the frames of another network. The data plane drops those of
 // other hosts' strays, but the kernel path carries whatever its other end sends.
-func (l *Loop) Contested(segment uint16) error {
+func (l *Catalogue) Contested(segment uint16) error {
 	v := l.View()
 	for _, s := range v.Strays {
 		_, carried := l.mesh.Carried()[s.Host]
@@ -104,7 +106,7 @@ func (l *Loop) Contested(segment uint16) error {
 }
 
 // describeStrays reports the hosts whose daemons have missed the renumbering of a network.
-func (l *Loop) describeStrays(d *api.Description) {
+func (l *Catalogue) describeStrays(d *api.Description) {
 	hosts := l.mesh.View.Load()
 	var texts []string
 	for _, s := range l.View().Strays {

@@ -12,7 +12,7 @@ import (
 )
 
 // agrees waits until a host exchanges the frames of exactly these segments with another.
-func agrees(t *testing.T, l, with *host, segments ...uint16) {
+func agrees(t *testing.T, l, with *catalogueHost, segments ...uint16) {
 	t.Helper()
 	until(t, l, "", func(*networks.Network) bool { return slices.Equal(l.View().Agreed[with.self], segments) })
 }

@@ -23,7 +23,7 @@ func moreOpen(n networks.Network) []string {
 
 // DescribeBypassed adds the rules of the host's firewall that were meant for the containers of a network on a bridge. It calls read only
 // if that may matter.
-func (l *Loop) DescribeBypassed(d *api.Description, read func() []runtime.Refusal) {
+func (l *Catalogue) DescribeBypassed(d *api.Description, read func() []runtime.Refusal) {
 	read = sync.OnceValue(read)
 	for _, n := range l.List() {
 		if n.Use[l.self] == 0 {

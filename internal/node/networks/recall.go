@@ -20,7 +20,7 @@ const (
 )
 
 // recall returns what the state file has about other hosts.
-func (l *Loop) recall() networks.Recall {
+func (l *Catalogue) recall() networks.Recall {
 	return networks.Recall{
 		Occupants: loadHosts[[]networks.Occupant](l.store, occupantsPrefix),
 		Confirmed: loadHosts[[]networks.Occupant](l.store, confirmedPrefix),
@@ -30,7 +30,7 @@ func (l *Loop) recall() networks.Recall {
 
 // Remember stores what the next daemon recalls about other hosts, until ctx ends. It is a loop of its own, so that a slow disk delays no
 // frames. A changed number of containers waits until the end, or each container's start would make all hosts write.
-func (l *Loop) Remember(ctx context.Context) error {
+func (l *Catalogue) Remember(ctx context.Context) error {
 	changed, stop := l.Watch()
 	defer stop()
 	kept := l.recall()

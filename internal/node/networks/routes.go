@@ -26,7 +26,7 @@ const (
 )
 
 // AnnounceRoutes keeps the host's routes among its local subnets until ctx ends. It leaves out those of weave's bridges.
-func (l *Loop) AnnounceRoutes(ctx context.Context) error {
+func (l *Catalogue) AnnounceRoutes(ctx context.Context) error {
 	changed := make(chan struct{}, 1)
 	defer wait.Alongside(ctx, func(ctx context.Context) {
 		if err := netlink.WatchRoutes(ctx, func() { queue.Wake(changed) }); err != nil {

@@ -13,7 +13,7 @@ import (
 // sent the event runtime.Watching.
 func Podman(tb testing.TB, client runtime.Engine) (_ *engines.Engine, events chan<- runtime.Event) {
 	c := watched{client, make(chan runtime.Event)}
-	e := engines.New(config.Engines[1], "tcp://engine:1", c, config.Config{}, Quiet)
+	e := engines.NewEngine(config.Engines[1], "tcp://engine:1", c, config.Config{}, Quiet)
 	Run(tb, func(ctx context.Context) error {
 		e.Follow(ctx, Ignore{})
 		return nil
@@ -39,7 +39,7 @@ func (w watched) Watch(ctx context.Context, out chan<- runtime.Event) error {
 	}
 }
 
-// Ignore is an engines.Handler that does nothing.
+// Ignore is an engines.EngineHandler that does nothing.
 type Ignore struct{}
 
 func (Ignore) Event(*engines.Engine, runtime.Event)                         {}

@@ -40,7 +40,7 @@ func NewBase(tb testing.TB, known ...networks.Network) Base {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() { _ = st.Close() })
-	b := Base{Store: st, Records: records.Open(st), Kernel: &Kernel{Interfaces: map[string][]netip.Prefix{}}}
+	b := Base{Store: st, Records: records.OpenRecords(st), Kernel: &Kernel{Interfaces: map[string][]netip.Prefix{}}}
 	none := func([]netip.Prefix) []netip.Prefix { return nil }
 	b.Ports, err = ports.Open(tb.Context(), ports.Config{Default: b.Kernel, Segments: b.Kernel, Store: st, Beside: none, Log: Quiet})
 	if err != nil {
@@ -66,8 +66,8 @@ func Container(pid int, name string) runtime.Container {
 }
 
 // Mesh returns the mesh of a host without peers.
-func Mesh() *mesh.Loop {
-	m := &mesh.Loop{In: make(chan peer.Input, 256)}
+func Mesh() *mesh.Mesh {
+	m := &mesh.Mesh{In: make(chan peer.Input, 256)}
 	m.View.Store(&peer.View{})
 	return m
 }
@@ -86,10 +86,10 @@ func Run(tb testing.TB, loops ...func(context.Context) error) {
 }
 
 // Names returns a running catalogue of names in weave.local.
-func (b Base) Names(tb testing.TB) *names.Loop {
+func (b Base) Names(tb testing.TB) *names.Server {
 	tb.Helper()
 	cfg := config.NameConfig{Domain: "weave.local", Listen: netip.MustParseAddrPort("127.0.0.1:0")}
-	l, err := names.Open(tb.Context(), names.Host{Name: peer.Name{2, 1}, Cfg: cfg, Store: b.Store, Mesh: Mesh(), Log: Quiet})
+	l, err := names.OpenServer(tb.Context(), names.ServerConfig{Name: peer.Name{2, 1}, Cfg: cfg, Store: b.Store, Mesh: Mesh(), Log: Quiet})
 	if err != nil {
 		tb.Fatal(err)
 	}

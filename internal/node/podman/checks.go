@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/runtime/podman"
 )
 
-// Checks implements health.Checks with the files that Podman writes for each container.
+// Checks implements health.HealthChecks with the files that Podman writes for each container.
 type Checks struct {
 	Log *slog.Logger
 
@@ -21,7 +21,7 @@ type Checks struct {
 	running sync.WaitGroup
 }
 
-// Dir implements health.Checks.
+// Dir implements health.HealthChecks.
 func (*Checks) Dir(c runtime.Container) string {
 	if c.Engine != config.EnginePodman {
 		return ""
@@ -29,10 +29,10 @@ func (*Checks) Dir(c runtime.Container) string {
 	return podman.RunDir(c)
 }
 
-// Read implements health.Checks.
+// Read implements health.HealthChecks.
 func (*Checks) Read(dir string) runtime.Health { return podman.ReadHealth(dir) }
 
-// Watch implements health.Checks.
+// Watch implements health.HealthChecks.
 func (k *Checks) Watch(ctx context.Context, dir string, changed func(id string)) {
 	watch := func() error {
 		if _, err := os.Stat(dir); err != nil { // the container is gone, or this daemon does not see its files

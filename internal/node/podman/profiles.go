@@ -20,7 +20,7 @@ const (
 
 // Profiles asks Podman's command for the images and exposed ports of containers. Neither a hook nor a plugin learns them.
 type Profiles struct {
-	Residents *residents.Table
+	Residents *residents.Residents
 	// Needed reports whether a host shows them, and no service tells. Each start of a container would otherwise cost a process in vain.
 	Needed  func() bool
 	Changed <-chan struct{} // signals that Needed or the attached containers may have changed

@@ -15,7 +15,7 @@ import (
 // Podman is asked once about each attached container that lacks its ports, and again only after a failure.
 func TestProfiles(t *testing.T) {
 	b := nodetest.NewBase(t)
-	table := residents.Open(b.Ports, t.TempDir(), nodetest.Quiet)
+	table := residents.OpenResidents(b.Ports, t.TempDir(), nodetest.Quiet)
 	var all []runtime.Container
 	for i, name := range []string{"web", "ended", "unattached", "known"} {
 		c := nodetest.Container(i+1, name)

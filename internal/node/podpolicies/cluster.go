@@ -22,7 +22,7 @@ const (
 var errNotListed = errors.New("the API server has not answered yet")
 
 // takeStock passes the updates of one kind to the inventory.
-func takeStock[T kubernetes.Object](ctx context.Context, l *Loop, kind string, update func([]T, []kubernetes.Key)) {
+func takeStock[T kubernetes.Object](ctx context.Context, l *PodEnforcer, kind string, update func([]T, []kubernetes.Key)) {
 	feed := client.Feed[T]{
 		Client: l.api, Path: kind,
 		OnError: func(err error) {
@@ -51,7 +51,7 @@ func unreadable(what string, err error) error {
 }
 
 // Services returns the cluster's Services. The caller must not modify them.
-func (l *Loop) Services() ([]api.ClusterService, error) {
+func (l *PodEnforcer) Services() ([]api.ClusterService, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := cmp.Or(l.unlisted[services], l.unlisted[endpoints], l.unlisted[pods]); err != nil {
@@ -64,14 +64,14 @@ func (l *Loop) Services() ([]api.ClusterService, error) {
 }
 
 // WorkloadOf returns the workload of the container with these labels as NAMESPACE/NAME, or "" if it is no known pod.
-func (l *Loop) WorkloadOf(labels map[string]string) string {
+func (l *PodEnforcer) WorkloadOf(labels map[string]string) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.inventory.WorkloadOf(kubernetes.Key{Namespace: labels[api.LabelPodNamespace], Name: labels[api.LabelPodName]})
 }
 
 // Workloads returns the cluster's workloads. It asks the API server for their selectors.
-func (l *Loop) Workloads(ctx context.Context) ([]api.Workload, error) {
+func (l *PodEnforcer) Workloads(ctx context.Context) ([]api.Workload, error) {
 	declared := map[inventory.Owner]kubernetes.Selector{}
 	for _, kind := range []string{"Deployment", "StatefulSet", "DaemonSet"} {
 		var list struct{ Items []kubernetes.Controller }

@@ -1,10 +1,10 @@
 // Package podpolicies enforces the network policies of a Kubernetes cluster for this host's pods.
 //
-// A Loop watches pods, namespaces and policies (runtime/kubernetes/client), translates them with a netpolicy.Core, and passes the rules to
-// the kernel through a Bridge. It changes nothing until all three kinds have been listed. The rules of an earlier daemon stay in force
+// A PodEnforcer watches pods, namespaces and policies (runtime/kubernetes/client), translates them with a netpolicy.Core, and passes the rules to
+// the kernel through a PodBridge. It changes nothing until all three kinds have been listed. The rules of an earlier daemon stay in force
 // until then, and the current rules stay while the API server is unavailable.
 //
-// The Loop also keeps an inventory of workloads and Services, for traces, flows and suggested policies. Enforcement does not wait for it,
+// The PodEnforcer also keeps an inventory of workloads and Services, for traces, flows and suggested policies. Enforcement does not wait for it,
 // so it works under a role that may not read them.
 //
 // # A pod's first packet

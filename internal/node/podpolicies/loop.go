@@ -25,17 +25,17 @@ const (
 	podTimeout = 10 * time.Second // for the API server to report a new pod
 )
 
-// Bridge enforces policies. *netlink.Host implements it.
-type Bridge interface {
+// PodBridge enforces policies. *netlink.Host implements it.
+type PodBridge interface {
 	SetPodPolicy(name string, p *runtime.Policy) error
 	ChangePodMembers(name string, list []runtime.PolicyChange) error
 	PodPolicyCounts(name string) (map[string]runtime.PolicyCount, error)
 	PodPolicyRefusal() runtime.PolicyRefusal
 }
 
-// Loop follows a cluster and enforces its network policies. mu guards the fields below it.
-type Loop struct {
-	bridge Bridge
+// PodEnforcer follows a cluster and enforces its network policies. mu guards the fields below it.
+type PodEnforcer struct {
+	bridge PodBridge
 	api    *client.Client
 	log    *slog.Logger
 	retry  time.Duration
@@ -71,15 +71,15 @@ const (
 
 var kinds = []string{pods, namespaces, rules}
 
-// Open returns a loop for the node with this name. It sends no request yet.
-func Open(bridge Bridge, where client.Config, node string, log *slog.Logger) (*Loop, error) {
+// OpenPods returns a loop for the node with this name. It sends no request yet.
+func OpenPods(bridge PodBridge, where client.Config, node string, log *slog.Logger) (*PodEnforcer, error) {
 	c, err := client.New(where)
 	if err != nil {
 		return nil, fmt.Errorf("network policies: %w", err)
 	}
 	again := time.NewTimer(retryAfter)
 	again.Stop()
-	return &Loop{
+	return &PodEnforcer{
 		bridge: bridge, retry: retryAfter, api: c, log: log, inputs: make(chan input), again: again, core: netpolicy.New(node),
 		listed: map[string]bool{}, feedErrors: map[string]string{}, progress: make(chan struct{}),
 		inventory: inventory.New(), unlisted: map[string]error{pods: errNotListed, services: errNotListed, endpoints: errNotListed},
@@ -87,7 +87,7 @@ func Open(bridge Bridge, where client.Config, node string, log *slog.Logger) (*L
 }
 
 // Run follows the cluster until ctx ends. The rules stay in force afterwards.
-func (l *Loop) Run(ctx context.Context) error {
+func (l *PodEnforcer) Run(ctx context.Context) error {
 	defer l.api.Close()
 	var feeds sync.WaitGroup
 	defer feeds.Wait()
@@ -121,7 +121,7 @@ func (l *Loop) Run(ctx context.Context) error {
 }
 
 // follow forwards the updates of one kind to the loop.
-func follow[T kubernetes.Object](ctx context.Context, l *Loop, kind string, convert func(client.Update[T]) netpolicy.Input) {
+func follow[T kubernetes.Object](ctx context.Context, l *PodEnforcer, kind string, convert func(client.Update[T]) netpolicy.Input) {
 	feed := client.Feed[T]{
 		Client: l.api, Path: kind, OnError: func(err error) { l.setFeedError(kind, err) },
 		OnUpdate: func(u client.Update[T]) {
@@ -135,7 +135,7 @@ func follow[T kubernetes.Object](ctx context.Context, l *Loop, kind string, conv
 }
 
 // setFeedError records a feed's error, or nil after it has recovered. It logs only the first error and the recovery.
-func (l *Loop) setFeedError(kind string, err error) {
+func (l *PodEnforcer) setFeedError(kind string, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	defer l.notify()
@@ -153,13 +153,13 @@ func (l *Loop) setFeedError(kind string, err error) {
 }
 
 // notify wakes all waiters. l.mu must be held.
-func (l *Loop) notify() {
+func (l *PodEnforcer) notify() {
 	close(l.progress)
 	l.progress = make(chan struct{})
 }
 
 // apply processes in and all queued inputs, so that many changes become one kernel update.
-func (l *Loop) apply(in input) {
+func (l *PodEnforcer) apply(in input) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	defer l.notify()
@@ -192,7 +192,7 @@ func merge(all *netpolicy.Effects, later netpolicy.Effects) {
 }
 
 // enforce updates the kernel. l.mu must be held.
-func (l *Loop) enforce(fx netpolicy.Effects) {
+func (l *PodEnforcer) enforce(fx netpolicy.Effects) {
 	if !l.synced() {
 		return
 	}
@@ -218,7 +218,7 @@ func (l *Loop) enforce(fx netpolicy.Effects) {
 }
 
 // lapse returns what follows from the kernel's refusal of the rules, or nil.
-func (l *Loop) lapse() *api.PolicyLapse {
+func (l *PodEnforcer) lapse() *api.PolicyLapse {
 	r := l.bridge.PodPolicyRefusal()
 	if r.Err == nil {
 		return nil
@@ -227,7 +227,7 @@ func (l *Loop) lapse() *api.PolicyLapse {
 }
 
 // trouble returns why the kernel's rules are out of date, or "". l.mu must be held.
-func (l *Loop) trouble() string {
+func (l *PodEnforcer) trouble() string {
 	lapse := l.lapse()
 	if lapse == nil {
 		return l.fault
@@ -240,9 +240,9 @@ func (l *Loop) trouble() string {
 }
 
 // synced reports whether all kinds have been listed.
-func (l *Loop) synced() bool { return len(l.listed) == len(kinds) }
+func (l *PodEnforcer) synced() bool { return len(l.listed) == len(kinds) }
 
-// kernelPolicy converts a side for the Bridge.
+// kernelPolicy converts a side for the PodBridge.
 func kernelPolicy(s netpolicy.Side) *runtime.Policy {
 	if s.Document == nil {
 		return nil
@@ -253,7 +253,7 @@ func kernelPolicy(s netpolicy.Side) *runtime.Policy {
 }
 
 // retryEnforce repeats an update that the kernel rejected.
-func (l *Loop) retryEnforce() {
+func (l *PodEnforcer) retryEnforce() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	defer l.notify()
@@ -263,10 +263,10 @@ func (l *Loop) retryEnforce() {
 }
 
 // Restore adds a pod that an earlier daemon attached, because the cluster may not list its addresses yet. It must be called before Run.
-func (l *Loop) Restore(pod api.PodAddresses) { l.reminders = append(l.reminders, pod) }
+func (l *PodEnforcer) Restore(pod api.PodAddresses) { l.reminders = append(l.reminders, pod) }
 
 // reminded returns the reminders whose pods still exist, and clears the list. l.mu must be held.
-func (l *Loop) reminded() netpolicy.Input {
+func (l *PodEnforcer) reminded() netpolicy.Input {
 	attached := map[kubernetes.Key][]netip.Addr{}
 	for _, p := range l.reminders {
 		if k := (kubernetes.Key{Namespace: p.Namespace, Name: p.Name}); l.core.Knows(k, p.UID) {
@@ -278,7 +278,7 @@ func (l *Loop) reminded() netpolicy.Input {
 }
 
 // AwaitPod implements api.AwaitPod. It returns once the policies for a new pod are in force.
-func (l *Loop) AwaitPod(ctx context.Context, pod api.PodAddresses) error {
+func (l *PodEnforcer) AwaitPod(ctx context.Context, pod api.PodAddresses) error {
 	key := kubernetes.Key{Namespace: pod.Namespace, Name: pod.Name}
 	ctx, cancel := context.WithTimeout(ctx, podTimeout)
 	defer cancel()
@@ -311,21 +311,21 @@ func (l *Loop) AwaitPod(ctx context.Context, pod api.PodAddresses) error {
 }
 
 // InForce reports whether the kernel has the rules for the cluster's policies.
-func (l *Loop) InForce() bool {
+func (l *PodEnforcer) InForce() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.written && l.trouble() == ""
 }
 
 // Addresses returns the addresses of a pod.
-func (l *Loop) Addresses(key kubernetes.Key) []netip.Addr {
+func (l *PodEnforcer) Addresses(key kubernetes.Key) []netip.Addr {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.core.Addresses(key)
 }
 
 // Explain returns the verdicts on a connection for both ends, the sender's first. An end that is not a pod has no verdict.
-func (l *Loop) Explain(from, to netip.Addr, proto uint8, port uint16) []netpolicy.Verdict {
+func (l *PodEnforcer) Explain(from, to netip.Addr, proto uint8, port uint16) []netpolicy.Verdict {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var out []netpolicy.Verdict
@@ -339,7 +339,7 @@ func (l *Loop) Explain(from, to netip.Addr, proto uint8, port uint16) []netpolic
 }
 
 // Status returns the rules in force on this host.
-func (l *Loop) Status() api.PodPolicyStatus {
+func (l *PodEnforcer) Status() api.PodPolicyStatus {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := api.PodPolicyStatus{Server: l.api.Server(), Fault: l.trouble(), Waiting: !l.synced()}
@@ -372,7 +372,7 @@ func (l *Loop) Status() api.PodPolicyStatus {
 const reportPause = time.Second
 
 // FollowAddresses reports the addresses of all pods once they are known and again after changes, until ctx ends.
-func (l *Loop) FollowAddresses(ctx context.Context, report func([]netip.Addr)) {
+func (l *PodEnforcer) FollowAddresses(ctx context.Context, report func([]netip.Addr)) {
 	for ctx.Err() == nil {
 		l.mu.Lock()
 		known, list, progress := l.listed[pods], l.core.InUse(), l.progress

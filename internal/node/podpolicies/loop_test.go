@@ -29,9 +29,9 @@ import (
 
 const soon = 20 * time.Second
 
-// spy records the calls to a Bridge.
+// spy records the calls to a PodBridge.
 type spy struct {
-	kernel Bridge // optional; receives the calls too
+	kernel PodBridge // optional; receives the calls too
 	refuse atomic.Int32
 	calls  chan string
 }
@@ -78,11 +78,11 @@ func (s *spy) want(t *testing.T, list ...string) {
 }
 
 // run follows an API server until the test ends.
-func run(t *testing.T, handler http.Handler, s *spy, node string) *Loop {
+func run(t *testing.T, handler http.Handler, s *spy, node string) *PodEnforcer {
 	t.Helper()
 	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
-	l, err := Open(s, client.Config{Server: server.URL}, node, slog.New(slog.DiscardHandler))
+	l, err := OpenPods(s, client.Config{Server: server.URL}, node, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,7 +157,7 @@ func TestRemind(t *testing.T) {
 	at := httptest.NewServer(server)
 	defer at.Close()
 	s := &spy{calls: make(chan string, 100)}
-	l, err := Open(s, client.Config{Server: at.URL}, "node1", slog.New(slog.DiscardHandler))
+	l, err := OpenPods(s, client.Config{Server: at.URL}, "node1", slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,14 +9,14 @@ import (
 var descPodPackets = prometheus.NewDesc("weave_network_policy_packets_total",
 	"Packets that Kubernetes network policies have evaluated on this host; an allowed flow counts once.", []string{"direction", "verdict"}, nil)
 
-// Metrics is the Prometheus collector of the totals that network policies allowed and denied. `weave policy status` has the counts per rule.
-type Metrics struct{ Loop *Loop }
+// PodMetrics is the Prometheus collector of the totals that network policies allowed and denied. `weave policy status` has the counts per rule.
+type PodMetrics struct{ Loop *PodEnforcer }
 
 // Describe implements prometheus.Collector.
-func (Metrics) Describe(ch chan<- *prometheus.Desc) { ch <- descPodPackets }
+func (PodMetrics) Describe(ch chan<- *prometheus.Desc) { ch <- descPodPackets }
 
 // Collect implements prometheus.Collector.
-func (m Metrics) Collect(ch chan<- prometheus.Metric) {
+func (m PodMetrics) Collect(ch chan<- prometheus.Metric) {
 	s := m.Loop.Status()
 	for _, direction := range firewall.PodPolicies {
 		count := map[bool]uint64{}

@@ -15,10 +15,12 @@ import (
 )
 
 // Operations returns the operations of the CNI plugin on pods.
-func (l *Loop) Operations() []api.Handler { return []api.Handler{api.Action(api.AwaitPod, l.AwaitPod)} }
+func (l *PodEnforcer) Operations() []api.Handler {
+	return []api.Handler{api.Action(api.AwaitPod, l.AwaitPod)}
+}
 
 // Describe adds a problem to the host's description while the network policies are not enforced, or cannot be read.
-func (l *Loop) Describe(_ context.Context, d *api.Description) {
+func (l *PodEnforcer) Describe(_ context.Context, d *api.Description) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if why := l.trouble(); why != "" {
@@ -31,11 +33,11 @@ func (l *Loop) Describe(_ context.Context, d *api.Description) {
 }
 
 // With returns a judge that adds the network policies to weave's own.
-func (l *Loop) With(own policies.Judge) policies.Judge { return both{own, l} }
+func (l *PodEnforcer) With(own policies.Judge) policies.Judge { return both{own, l} }
 
 type both struct {
 	own  policies.Judge
-	pods *Loop
+	pods *PodEnforcer
 }
 
 // PolicyStatus implements policies.Judge.
@@ -74,7 +76,7 @@ func (b both) TestPolicy(ctx context.Context, f api.Flow) (api.PolicyVerdict, er
 }
 
 // Denies returns why the network policies deny a connection, or "". The text is the same for all pods of a workload.
-func (l *Loop) Denies(from, to netip.Addr, proto uint8, port uint16) string {
+func (l *PodEnforcer) Denies(from, to netip.Addr, proto uint8, port uint16) string {
 	for _, v := range l.verdicts(from, to, proto, port) {
 		if !v.Allowed {
 			space, name, _ := strings.Cut(v.Pod, "/")
@@ -86,7 +88,7 @@ func (l *Loop) Denies(from, to netip.Addr, proto uint8, port uint16) string {
 }
 
 // verdicts converts the result of Explain for the API.
-func (l *Loop) verdicts(from, to netip.Addr, proto uint8, port uint16) (list []api.PodVerdict) {
+func (l *PodEnforcer) verdicts(from, to netip.Addr, proto uint8, port uint16) (list []api.PodVerdict) {
 	for _, said := range l.Explain(from, to, proto, port) {
 		one := api.PodVerdict{Direction: said.Direction.String(), Pod: said.Pod.String(), Allowed: said.Allowed}
 		for _, k := range said.Policies {

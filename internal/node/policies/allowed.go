@@ -29,13 +29,13 @@ func (a *allowed) note(k members.Key, e policy.Endpoint) bool {
 }
 
 // withAllowed returns a document with the present allowed addresses.
-func (l *Loop) withAllowed(base *filter.Document) *filter.Document {
+func (l *Enforcer) withAllowed(base *filter.Document) *filter.Document {
 	l.allowed.base = base
 	l.allowed.sides = l.allowedSides()
 	return base.WithAllowed(l.allowed.sides)
 }
 
-func (l *Loop) allowedSides() filter.AllowedSides {
+func (l *Enforcer) allowedSides() filter.AllowedSides {
 	var holders []filter.Holder
 	for k := range l.allowed.holders {
 		e := l.Table.Get(k)

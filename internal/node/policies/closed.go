@@ -13,10 +13,10 @@ import (
 )
 
 // denies reports whether the network has a policy that is no audit.
-func (l *Loop) denies() bool { return l.doc != nil && !l.doc.Audit }
+func (l *Enforcer) denies() bool { return l.doc != nil && !l.doc.Audit }
 
 // require runs a check on the loop, if the policy denies anything.
-func (l *Loop) require(ctx context.Context, check func(policy.Endpoint) error, e policy.Endpoint) error {
+func (l *Enforcer) require(ctx context.Context, check func(policy.Endpoint) error, e policy.Endpoint) error {
 	if l.current.Load().Text == "" {
 		return nil
 	}
@@ -33,7 +33,7 @@ func (l *Loop) require(ctx context.Context, check func(policy.Endpoint) error, e
 }
 
 // checkAddresses returns an error if an endpoint of this host would have too many addresses with those of e.
-func (l *Loop) checkAddresses(e policy.Endpoint) error {
+func (l *Enforcer) checkAddresses(e policy.Endpoint) error {
 	e = e.With(l.touched.admitted()[e.ID]).With(l.Ends.Endpoint(e.ID))
 	if n := max(len(e.Addrs), len(e.LinkLocal)); n > policy.MaxAddrs {
 		return fmt.Errorf("%v: it covers %d addresses of a container or host, IPv4 and IPv6 in all networks together, and this one needs %d; use fewer",
@@ -43,7 +43,7 @@ func (l *Loop) checkAddresses(e policy.Endpoint) error {
 }
 
 // checkInForce returns why the policy does not apply to an endpoint that the loop has read. It first retries what the kernel has refused.
-func (l *Loop) checkInForce(e policy.Endpoint) error {
+func (l *Enforcer) checkInForce(e policy.Endpoint) error {
 	if l.unread != nil {
 		return fmt.Errorf("%w: %s; %s", api.ErrUnenforced, l.unread.Cause, l.unread.Remedy)
 	}
@@ -62,7 +62,7 @@ func (l *Loop) checkInForce(e policy.Endpoint) error {
 }
 
 // noteUncovered records which addresses of this host's endpoints in an input the core has left out, and reports whether these have changed.
-func (l *Loop) noteUncovered(in policy.Input) (changed bool) {
+func (l *Enforcer) noteUncovered(in policy.Input) (changed bool) {
 	var list []policy.Endpoint
 	switch in := in.(type) {
 	case policy.Changed:
@@ -90,7 +90,7 @@ func (l *Loop) noteUncovered(in policy.Input) (changed bool) {
 }
 
 // barUncovered adds rules that deny all traffic of the uncovered addresses. These are in no group, so they would escape its deny rules.
-func (l *Loop) barUncovered(doc *filter.Document) *filter.Document {
+func (l *Enforcer) barUncovered(doc *filter.Document) *filter.Document {
 	if doc.Audit {
 		return doc
 	}
@@ -103,7 +103,7 @@ func (l *Loop) barUncovered(doc *filter.Document) *filter.Document {
 
 // parse returns the rules to enforce for a document. If a later release has written it, the policy before stays in force, so that one
 // command does not cut off all hosts that await their upgrade. If that policy denied nothing or is unknown, everything is denied.
-func (l *Loop) parse(d policy.Document) *filter.Document {
+func (l *Enforcer) parse(d policy.Document) *filter.Document {
 	doc, err := filter.Parse(d.Text)
 	if err == nil {
 		l.readable = d.Text

@@ -24,10 +24,10 @@ func (noEndpoints) Stopped(string) []filter.Container  { return nil }
 func (noEndpoints) Count() int                         { return 0 }
 
 // userLoop returns a loop without root or a mesh, which has received some policies.
-func userLoop(texts ...string) *Loop {
+func userLoop(texts ...string) *Enforcer {
 	name := peer.Name{2, 0, 0, 0, 0, 1}
-	l := &Loop{
-		Host: Host{
+	l := &Enforcer{
+		Config: Config{
 			Name: name, Data: &datapath.Dataplane{Started: time.Now()}, Table: members.New(func() *networks.View { return &networks.View{} }),
 			Ends: noEndpoints{}, Policed: func(bool) {},
 		},
@@ -44,7 +44,7 @@ func userLoop(texts ...string) *Loop {
 }
 
 // passes reports whether the data plane passes a datagram to an address.
-func passes(l *Loop, to netip.Addr) bool {
+func passes(l *Enforcer, to netip.Addr) bool {
 	e := &kernelEnd{mac: []byte{2, 0, 0, 0, 0, 9}}
 	frame := udpFrame(e, e, "192.0.2.1", to.String(), 40000, 80)
 	return l.Data.Permits(0, frame, len(frame))
@@ -75,7 +75,7 @@ func TestUncoveredAddresses(t *testing.T) {
 			t.Errorf("limit %d: the address stays closed without its endpoint", limit)
 		}
 	}
-	for _, l := range []*Loop{userLoop(), userLoop(filter.Audited(rules))} {
+	for _, l := range []*Enforcer{userLoop(), userLoop(filter.Audited(rules))} {
 		l.feed(time.Now(), policy.Own{Endpoints: []policy.Endpoint{wide}})
 		if !passes(l, addr(policy.MaxAddrs)) || l.trouble() != "" {
 			t.Error("an address is closed although nothing is denied")

@@ -39,7 +39,7 @@ type confirmation struct {
 var errUnenforced = errors.New("does not enforce the policy")
 
 // UseCalls lets the loop ask other hosts. It must be called once c reads their replies, and before an operation is served.
-func (l *Loop) UseCalls(c *calls.Calls) { l.calls.Store(c) }
+func (l *Enforcer) UseCalls(c *calls.Calls) { l.calls.Store(c) }
 
 // confirmations is the state for asking whether a change is in force, and for answering that.
 type confirmations struct {
@@ -53,7 +53,7 @@ type confirmations struct {
 }
 
 // confirm implements confirmChange.
-func (l *Loop) confirm(ctx context.Context, c change) (reply confirmation, err error) {
+func (l *Enforcer) confirm(ctx context.Context, c change) (reply confirmation, err error) {
 	origin, err := peer.ParseName(c.Origin)
 	if err != nil {
 		return reply, api.Invalid(err.Error())
@@ -79,7 +79,7 @@ func (l *Loop) confirm(ctx context.Context, c change) (reply confirmation, err e
 }
 
 // askOne asks a host to confirm a change, and returns why it has not.
-func (l *Loop) askOne(ctx context.Context, host peer.Name, c change) error {
+func (l *Enforcer) askOne(ctx context.Context, host peer.Name, c change) error {
 	c.Origin = l.Name.String()
 	reply, err := calls.Ask(ctx, l.calls.Load(), host, confirmChange, c)
 	if err == nil && reply.Fault != "" {
@@ -89,7 +89,7 @@ func (l *Loop) askOne(ctx context.Context, host peer.Name, c change) error {
 }
 
 // askAll asks hosts to confirm a change, and returns why each of the others has not within a time.
-func (l *Loop) askAll(ctx context.Context, hosts map[peer.Name]string, c change, within time.Duration) map[peer.Name]error {
+func (l *Enforcer) askAll(ctx context.Context, hosts map[peer.Name]string, c change, within time.Duration) map[peer.Name]error {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	var mu sync.Mutex
@@ -110,7 +110,7 @@ func (l *Loop) askAll(ctx context.Context, hosts map[peer.Name]string, c change,
 
 // spread puts this host's endpoints in force. Under a policy it then waits for the other hosts. Two new containers could otherwise talk
 // while each host knows only its own, and the other host would deny a first packet that the rules allow.
-func (l *Loop) spread(ctx context.Context) error {
+func (l *Enforcer) spread(ctx context.Context) error {
 	r, err := l.ask(ctx, catchUp{})
 	if err != nil || l.Shown.Load() == nil || l.calls.Load() == nil {
 		return err
@@ -132,7 +132,7 @@ func (l *Loop) spread(ctx context.Context) error {
 
 // awaitOthers gives the other hosts endpointWait to confirm this host's endpoints. A host that lets the time pass is not awaited again
 // until it has answered.
-func (l *Loop) awaitOthers(ctx context.Context, c change) {
+func (l *Enforcer) awaitOthers(ctx context.Context, c change) {
 	hosts := l.Hosts()
 	delete(hosts, l.Name)
 	l.laggards.omit(hosts)
@@ -145,7 +145,7 @@ func (l *Loop) awaitOthers(ctx context.Context, c change) {
 }
 
 // unconfirmed returns a warning for each host that does not confirm a policy, including this one.
-func (l *Loop) unconfirmed(ctx context.Context, d policy.Document) (warnings []string) {
+func (l *Enforcer) unconfirmed(ctx context.Context, d policy.Document) (warnings []string) {
 	hosts := l.Hosts()
 	var fault string
 	if _, err := l.ask(ctx, inspection(func() {

@@ -10,7 +10,7 @@ import (
 
 // noteDisputes publishes a problem for each endpoint of this host that has lost an allow rule to a filter.Dispute, or is denied for a
 // stopped container.
-func (l *Loop) noteDisputes() {
+func (l *Enforcer) noteDisputes() {
 	var texts []string
 	defer l.disputes.Store(&texts)
 	if l.members == nil {
@@ -30,7 +30,7 @@ func (l *Loop) noteDisputes() {
 	slices.Sort(texts)
 }
 
-func (l *Loop) describeDispute(d filter.Dispute) string {
+func (l *Enforcer) describeDispute(d filter.Dispute) string {
 	if d.Stopped != "" {
 		return l.describeStopped(d)
 	}

@@ -1,11 +1,11 @@
 // Package policies enforces the network's policy on this host.
 //
-// Loop owns policy.Core, which keeps the policy and the endpoints of all hosts in sync. Loop computes the addresses that each rule applies
+// Enforcer owns policy.Core, which keeps the policy and the endpoints of all hosts in sync. Enforcer computes the addresses that each rule applies
 // to (stack/filter) and passes them to the kernel or, without root, to the data plane.
 //
 // # Distribution
 //
-// `weave policy set` sends PUT /policy. If filter.Parse accepts the text, Loop makes it the next version of the network's single document.
+// `weave policy set` sends PUT /policy. If filter.Parse accepts the text, Enforcer makes it the next version of the network's single document.
 // The document is saved, enforced locally and then broadcast in one message. Conflicts are resolved by the higher version, then author,
 // then text, so all copies converge in any order. A peer that lacks the document receives it with the answer to its first request.
 //

@@ -14,7 +14,7 @@ import (
 func TestFullTableIsAFailure(t *testing.T) {
 	board, log := failure.NewBoard(slog.New(slog.DiscardHandler))
 	defer board.Close()
-	l := &Loop{log: log, doc: &filter.Document{}}
+	l := &Enforcer{log: log, doc: &filter.Document{}}
 	check := func(count uint64, want int) {
 		t.Helper()
 		l.noteUntracked(count)
@@ -36,7 +36,7 @@ func TestFullTableIsAFailure(t *testing.T) {
 func TestEarlierOverflowIsNoFailure(t *testing.T) {
 	board, log := failure.NewBoard(slog.New(slog.DiscardHandler))
 	defer board.Close()
-	l := &Loop{log: log, doc: &filter.Document{}}
+	l := &Enforcer{log: log, doc: &filter.Document{}}
 	l.Bridge = new(netlink.Host)
 	for failures, count := range []uint64{1000, 1001} {
 		l.noteCounted(count)

@@ -13,7 +13,7 @@ const maxUnmatched = 10
 
 // groupWarnings warns of what may be mistyped in a policy that was just set: the groups without members, and the values in other groups
 // that match nothing. No host knows the stopped containers of the others, so these look the same.
-func (l *Loop) groupWarnings(doc *filter.Document) []string {
+func (l *Enforcer) groupWarnings(doc *filter.Document) []string {
 	shown := l.Shown.Load()
 	if shown == nil {
 		return nil
@@ -65,7 +65,7 @@ func unmatchedWarnings(groups []filter.Group, known filter.Vocabulary) (warnings
 }
 
 // vocabulary returns the names and labels of all endpoints, and the names of all hosts.
-func (l *Loop) vocabulary() filter.Vocabulary {
+func (l *Enforcer) vocabulary() filter.Vocabulary {
 	known := filter.Vocabulary{}
 	for k, e := range l.Table.All() {
 		known.Add(l.Table.ForFilter(k, e))

@@ -17,7 +17,7 @@ const slowAnswer = 300 * time.Millisecond
 
 // trio is a loop with two other hosts. The second confirms at once, and the third after slowAnswer unless it is stalled.
 type trio struct {
-	*Loop
+	*Enforcer
 	t       *testing.T
 	mesh    *callstest.Mesh
 	stalled atomic.Bool
@@ -37,7 +37,7 @@ func newTrio(t *testing.T) *trio {
 		return confirmation{}, nil
 	}))
 	r.mesh.Run(t)
-	r.Loop = &Loop{log: slog.New(slog.DiscardHandler), Host: Host{Name: hosts[0].Name, Hosts: func() map[peer.Name]string {
+	r.Enforcer = &Enforcer{log: slog.New(slog.DiscardHandler), Config: Config{Name: hosts[0].Name, Hosts: func() map[peer.Name]string {
 		return map[peer.Name]string{hosts[0].Name: "", hosts[1].Name: "", hosts[2].Name: ""}
 	}}}
 	r.UseCalls(hosts[0].Calls)

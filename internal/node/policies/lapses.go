@@ -44,7 +44,7 @@ const (
 )
 
 // refusals returns the segments in which the kernel lacks the policy. It is safe for concurrent use.
-func (l *Loop) refusals() map[uint16]runtime.PolicyRefusal {
+func (l *Enforcer) refusals() map[uint16]runtime.PolicyRefusal {
 	if l.Bridge == nil {
 		return nil
 	}
@@ -52,7 +52,7 @@ func (l *Loop) refusals() map[uint16]runtime.PolicyRefusal {
 }
 
 // refusal returns the first of the refusals, or the zero value.
-func (l *Loop) refusal() runtime.PolicyRefusal {
+func (l *Enforcer) refusal() runtime.PolicyRefusal {
 	all := l.refusals()
 	if len(all) == 0 {
 		return runtime.PolicyRefusal{}
@@ -61,7 +61,7 @@ func (l *Loop) refusal() runtime.PolicyRefusal {
 }
 
 // refusalFor is like refusal for the segments of an endpoint.
-func (l *Loop) refusalFor(e policy.Endpoint) runtime.PolicyRefusal {
+func (l *Enforcer) refusalFor(e policy.Endpoint) runtime.PolicyRefusal {
 	if len(e.Links) == 0 || l.Bridge == nil {
 		return l.refusal()
 	}
@@ -74,7 +74,7 @@ func (l *Loop) refusalFor(e policy.Endpoint) runtime.PolicyRefusal {
 }
 
 // uncoveredLapse describes an endpoint with uncovered addresses.
-func (l *Loop) uncoveredLapse(id string) api.PolicyLapse {
+func (l *Enforcer) uncoveredLapse(id string) api.PolicyLapse {
 	addrs := l.uncovered[id]
 	which := addrs[0].String()
 	if len(addrs) > 1 {
@@ -89,7 +89,7 @@ func (l *Loop) uncoveredLapse(id string) api.PolicyLapse {
 }
 
 // trouble returns why the network's policy is not fully enforced on this host, or "".
-func (l *Loop) trouble() string {
+func (l *Enforcer) trouble() string {
 	switch r := l.refusal(); {
 	case r.Err != nil:
 		return KernelLapse(r, clearAdvice).String()
@@ -104,7 +104,7 @@ func (l *Loop) trouble() string {
 }
 
 // lapseBetween returns why this host does not apply the policy to a connection, or nil.
-func (l *Loop) lapseBetween(ends ...end) *api.PolicyLapse {
+func (l *Enforcer) lapseBetween(ends ...end) *api.PolicyLapse {
 	for _, e := range ends {
 		if l.remote(e.holder) {
 			continue
@@ -126,7 +126,7 @@ func (l *Loop) lapseBetween(ends ...end) *api.PolicyLapse {
 }
 
 // lapsesElsewhere asks the other hosts of a connection whether they enforce the policy, and returns a warning for each that says no.
-func (l *Loop) lapsesElsewhere(ctx context.Context, v api.PolicyVerdict) (warnings []string) {
+func (l *Enforcer) lapsesElsewhere(ctx context.Context, v api.PolicyVerdict) (warnings []string) {
 	hosts := l.hostsOf(v)
 	for host, err := range l.askAll(ctx, hosts, change{}, endpointWait) {
 		if errors.Is(err, errUnenforced) {
@@ -138,7 +138,7 @@ func (l *Loop) lapsesElsewhere(ctx context.Context, v api.PolicyVerdict) (warnin
 }
 
 // Warnings returns a warning for the launch if the policy is not enforced.
-func (l *Loop) Warnings(context.Context) []string {
+func (l *Enforcer) Warnings(context.Context) []string {
 	if s := l.Shown.Load(); s != nil && s.Fault != "" {
 		return []string{"the policy is not enforced: " + s.Fault}
 	}

@@ -14,7 +14,7 @@ var (
 )
 
 // Metrics is the Prometheus collector of the policy. It reports the counters as the loop last read them.
-type Metrics struct{ Loop *Loop }
+type Metrics struct{ Loop *Enforcer }
 
 // Describe implements prometheus.Collector.
 func (Metrics) Describe(ch chan<- *prometheus.Desc) {

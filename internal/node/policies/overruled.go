@@ -20,7 +20,7 @@ func lastOverruled(d *policy.Document) (last policy.Command) {
 }
 
 // overruledPolicy implements api.GetOverruledPolicy.
-func (l *Loop) overruledPolicy(context.Context) (string, error) {
+func (l *Enforcer) overruledPolicy(context.Context) (string, error) {
 	lost := lastOverruled(l.current.Load())
 	if lost.Text == "" {
 		return "", api.Invalid("this host has no overruled policy; 'weave status --all-hosts' shows whether another has")
@@ -30,7 +30,7 @@ func (l *Loop) overruledPolicy(context.Context) (string, error) {
 }
 
 // overruledProblem returns the problem of an overruled policy, or "".
-func (l *Loop) overruledProblem() string {
+func (l *Enforcer) overruledProblem() string {
 	d := l.current.Load()
 	lost := lastOverruled(d)
 	if lost.Text == "" {

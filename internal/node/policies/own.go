@@ -17,8 +17,8 @@ type touched struct {
 	all    bool               // read all endpoints: at the start, and while there are more than MaxEndpoints; owned by the loop
 }
 
-// Touch makes the loop read the endpoints with these owner IDs again. It does nothing on a nil Loop.
-func (l *Loop) Touch(owners ...string) {
+// Touch makes the loop read the endpoints with these owner IDs again. It does nothing on a nil Enforcer.
+func (l *Enforcer) Touch(owners ...string) {
 	if l == nil {
 		return
 	}
@@ -42,7 +42,7 @@ func (t *touched) take() map[string]bool {
 
 // ownChanges returns the changes of this host's endpoints. At policy.MaxEndpoints it reads all of them, because a removal makes room for
 // one that was not announced.
-func (l *Loop) ownChanges(owners map[string]bool) policy.Input {
+func (l *Enforcer) ownChanges(owners map[string]bool) policy.Input {
 	if l.touched.all || l.Ends.Count()+len(l.touched.admitted()) >= policy.MaxEndpoints {
 		all := l.own(nil)
 		l.touched.all = len(all) > policy.MaxEndpoints
@@ -55,7 +55,7 @@ func (l *Loop) ownChanges(owners map[string]bool) policy.Input {
 // has returned, and calls done once Endpoints knows the same, or the interface has failed. Under a policy, Admit returns when they are in
 // force on this host, and the other hosts have had their time to confirm them. It fails if ctx ends, or if a policy that is no audit cannot
 // be enforced for the endpoint. A failure takes away nothing that Endpoints has.
-func (l *Loop) Admit(ctx context.Context, e policy.Endpoint) (done func(), err error) {
+func (l *Enforcer) Admit(ctx context.Context, e policy.Endpoint) (done func(), err error) {
 	if err := l.require(ctx, l.checkAddresses, e); err != nil { // first, because the new addresses could displace those in use
 		return nil, err
 	}
@@ -93,7 +93,7 @@ func (t *touched) admitted() map[string]policy.Endpoint {
 }
 
 // own returns this host's endpoints with some owner IDs, or all for nil, as they are announced.
-func (l *Loop) own(owners map[string]bool) (list []policy.Endpoint) {
+func (l *Enforcer) own(owners map[string]bool) (list []policy.Endpoint) {
 	coming := l.touched.admitted() // first, because each ends only after Endpoints has it
 	if owners == nil {
 		list = l.Ends.Endpoints()

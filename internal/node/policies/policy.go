@@ -38,9 +38,9 @@ const (
 	policyOverflow = time.Minute // how long the flow table counts as full after a flow did not fit
 )
 
-// Loop owns policy.Core and the state derived from it: the members of each rule, and the filter in the kernel or the data plane.
-type Loop struct {
-	Host
+// Enforcer owns policy.Core and the state derived from it: the members of each rule, and the filter in the kernel or the data plane.
+type Enforcer struct {
+	Config
 	loop      *loop
 	core      *policy.Core
 	log       *slog.Logger
@@ -73,11 +73,11 @@ type Loop struct {
 	}
 }
 
-// Host holds the loop's dependencies.
-type Host struct {
+// Config holds the loop's dependencies.
+type Config struct {
 	Name    peer.Name
 	Store   *store.Store
-	Mesh    *mesh.Loop
+	Mesh    *mesh.Mesh
 	Bridge  *netlink.Host       // enforces the policy in the kernel; nil without root
 	Data    *datapath.Dataplane // enforces the policy if Bridge is nil
 	Ends    Endpoints
@@ -101,7 +101,7 @@ type Endpoints interface {
 }
 
 // remote reports whether another peer has announced the endpoint.
-func (l *Loop) remote(k members.Key) bool { return k.Origin != l.Name && !k.Origin.IsZero() }
+func (l *Enforcer) remote(k members.Key) bool { return k.Origin != l.Name && !k.Origin.IsZero() }
 
 // policyTimes holds the deadlines of periodic work. A zero time means that nothing is due.
 type policyTimes struct{ save, retry, count time.Time }
@@ -141,7 +141,7 @@ type savedOrigin struct {
 	Endpoints []policy.Endpoint
 }
 
-func (l *Loop) load() policy.Recall {
+func (l *Enforcer) load() policy.Recall {
 	was := policy.Recall{Origins: map[peer.Name][]policy.Endpoint{}}
 	text, ok := l.Store.Get(keyPolicy)
 	if ok {
@@ -160,12 +160,12 @@ func (l *Loop) load() policy.Recall {
 }
 
 // noteSaved reports a saved policy that cannot be read, or with nil that another has replaced it.
-func (l *Loop) noteSaved(err error) {
+func (l *Enforcer) noteSaved(err error) {
 	failure.Note(l.log, err, "cannot read the saved policy; unless another host has it, run 'weave policy set' or 'weave policy clear'")
 }
 
 // Run runs the loop until ctx ends.
-func (l *Loop) Run(ctx context.Context) error {
+func (l *Enforcer) Run(ctx context.Context) error {
 	defer l.save()
 	defer l.laggards.stop()
 	l.Touch(api.HostOwner) // the first pass reads all endpoints
@@ -173,7 +173,7 @@ func (l *Loop) Run(ctx context.Context) error {
 }
 
 // deadline returns the earliest time at which work is due, or the zero time.
-func (l *Loop) deadline() time.Time {
+func (l *Enforcer) deadline() time.Time {
 	var first time.Time
 	for _, t := range []time.Time{l.core.Deadline(), l.due.save, l.due.retry, l.due.count} {
 		if !t.IsZero() && (first.IsZero() || t.Before(first)) {
@@ -184,7 +184,7 @@ func (l *Loop) deadline() time.Time {
 }
 
 // step feeds an input to the core, runs due work and replies.
-func (l *Loop) step(now time.Time, in any) (fx effects) {
+func (l *Enforcer) step(now time.Time, in any) (fx effects) {
 	var r policyReply
 	if _, is := in.(undoCommand); is {
 		in, r.err = l.undo()
@@ -223,7 +223,7 @@ func (l *Loop) step(now time.Time, in any) (fx effects) {
 }
 
 // runDue runs the periodic work whose deadline has passed.
-func (l *Loop) runDue(now time.Time) {
+func (l *Enforcer) runDue(now time.Time) {
 	if !l.due.save.IsZero() && now.After(l.due.save) {
 		l.save()
 	}
@@ -237,7 +237,7 @@ func (l *Loop) runDue(now time.Time) {
 
 // feed passes an input to the core, applies the changes and returns the messages to send. It does not wait for the disk, because data from
 // other hosts can be requested again.
-func (l *Loop) feed(now time.Time, in policy.Input) []peer.SendMessage {
+func (l *Enforcer) feed(now time.Time, in policy.Input) []peer.SendMessage {
 	had := l.core.Document()
 	fx := l.core.Step(now, in)
 	if d := fx.Save; d != nil {
@@ -269,10 +269,10 @@ func savePolicy(d policy.Document) store.Save {
 }
 
 // remembers reports whether the endpoints of other peers are saved.
-func (l *Loop) remembers() bool { return l.doc != nil || l.Remember }
+func (l *Enforcer) remembers() bool { return l.doc != nil || l.Remember }
 
 // saveLater schedules the saving of a peer's endpoints.
-func (l *Loop) saveLater(origin peer.Name) {
+func (l *Enforcer) saveLater(origin peer.Name) {
 	l.dirty[origin] = true
 	if l.due.save.IsZero() {
 		l.due.save = time.Now().Add(policySaving)
@@ -281,7 +281,7 @@ func (l *Loop) saveLater(origin peer.Name) {
 
 // save stores the endpoints of other peers, so that a restarted daemon does not block or omit them until it hears from these peers. It
 // deletes those that are no longer kept up to date.
-func (l *Loop) save() {
+func (l *Enforcer) save() {
 	l.due.save = time.Time{}
 	var saves []store.Save
 	for name := range l.dirty {
@@ -296,7 +296,7 @@ func (l *Loop) save() {
 }
 
 // pollMesh applies changed nicknames, and returns an input if the set of reachable peers has changed.
-func (l *Loop) pollMesh() []any {
+func (l *Enforcer) pollMesh() []any {
 	v := l.Mesh.View.Load()
 	now := v.Incarnations()
 	var renamed []policy.Change
@@ -319,11 +319,11 @@ func (l *Loop) pollMesh() []any {
 	return []any{policy.Reachable{Peers: now}}
 }
 
-// Open restores the saved policy and enforces it. It must be called before frames are forwarded.
-func Open(host Host, log *slog.Logger) *Loop {
+// OpenEnforcer restores the saved policy and enforces it. It must be called before frames are forwarded.
+func OpenEnforcer(host Config, log *slog.Logger) *Enforcer {
 	self := host.Mesh.View.Load().Self
-	l := &Loop{
-		Host: host, log: log,
+	l := &Enforcer{
+		Config: host, log: log,
 		core:      policy.New(policy.Config{Name: host.Name, Incarnation: self.Incarnation, Rand: coreloop.NewRand()}),
 		outdated:  make(chan struct{}, 1),
 		uncovered: map[string][]netip.Addr{},
@@ -345,7 +345,7 @@ func Open(host Host, log *slog.Logger) *Loop {
 }
 
 // Listed returns the reachable hosts, each with whether the Table has all of its endpoints. It fails only if ctx ends.
-func (l *Loop) Listed(ctx context.Context) (map[peer.Name]bool, error) {
+func (l *Enforcer) Listed(ctx context.Context) (map[peer.Name]bool, error) {
 	listed := map[peer.Name]bool{l.Name: true}
 	_, err := l.ask(ctx, inspection(func() {
 		for n := range l.reported {
@@ -359,10 +359,10 @@ func (l *Loop) Listed(ctx context.Context) (map[peer.Name]bool, error) {
 }
 
 // Wake makes the loop read the clients again.
-func (l *Loop) Wake() { l.loop.Wake() }
+func (l *Enforcer) Wake() { l.loop.Wake() }
 
 // poll applies changes of the clients, and returns inputs for changes of the mesh, the kernel path and this host's endpoints.
-func (l *Loop) poll() []any {
+func (l *Enforcer) poll() []any {
 	all := append(l.pollClients(), l.pollMesh()...)
 	if now := l.Mesh.Carried(); !maps.Equal(now, l.carried) {
 		l.carried, all = now, append(all, policy.Carried{Peers: now})

@@ -37,8 +37,8 @@ func BenchmarkPolicyOfThousands(b *testing.B) {
 	}
 	defer st.Close()
 	self := peer.Name{1}
-	l := &Loop{
-		Bridge: h, Store: st, Name: self, Table: members.New(nil), Mesh: &mesh.Loop{In: make(chan peer.Input, 1)}, log: slog.New(slog.DiscardHandler), core: policy.New(policy.Config{Name: self, Rand: rand.NewPCG(1, 2)}),
+	l := &Enforcer{
+		Bridge: h, Store: st, Name: self, Table: members.New(nil), Mesh: &mesh.Mesh{In: make(chan peer.Input, 1)}, log: slog.New(slog.DiscardHandler), core: policy.New(policy.Config{Name: self, Rand: rand.NewPCG(1, 2)}),
 		dirty: map[peer.Name]bool{}, user: policyUser{counts: filter.NewCounts()},
 	}
 	var list []policy.Endpoint

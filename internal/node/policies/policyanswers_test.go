@@ -16,8 +16,8 @@ import (
 
 // Flags of TCP, and the two ends of a wire.
 const (
-	syn, ack       = 2, 0x10
-	client, server = 0, 1
+	syn, ack           = 2, 0x10
+	testClient, server = 0, 1
 )
 
 // wire sends packets between a client and a server on a bridge.
@@ -99,11 +99,11 @@ func TestPodPoliciesDenyWhateverThePorts(t *testing.T) {
 			w.isolate(direction, rule)
 			for _, ports := range allPorts {
 				for _, proto := range datagrams {
-					w.want(false, talk{proto, ports}, client, 0, "a datagram")
+					w.want(false, talk{proto, ports}, testClient, 0, "a datagram")
 				}
 				k := talk{unix.IPPROTO_TCP, ports}
-				w.passes(k, client, ack) // it may be taken for an answer of an older connection
-				w.want(false, k, client, syn, "a new connection")
+				w.passes(k, testClient, ack) // it may be taken for an answer of an older connection
+				w.want(false, k, testClient, syn, "a new connection")
 			}
 		})
 	}
@@ -117,17 +117,17 @@ func TestPodPoliciesAllowWhateverThePorts(t *testing.T) {
 		for _, proto := range datagrams {
 			k := talk{proto, ports}
 			for began, answered := time.Now(), false; !answered; answered = w.passes(k, server, 0) { // the first second is special
-				if !w.passes(k, client, 0) || time.Since(began) > 20*time.Second {
+				if !w.passes(k, testClient, 0) || time.Since(began) > 20*time.Second {
 					t.Fatalf("%v gets no answer", k)
 				}
 			}
 		}
 	}
 	k := talk{unix.IPPROTO_TCP, [2]uint16{20000, 40000}}
-	w.want(true, k, client, syn, "SYN")
+	w.want(true, k, testClient, syn, "SYN")
 	w.want(true, k, server, syn|ack, "its answer")
 	w.isolate("ingress", "allow client -> server tcp\ndeny * -> client,server")
-	w.want(true, k, client, ack, "a known connection after a change")
+	w.want(true, k, testClient, ack, "a known connection after a change")
 }
 
 // Connections are tracked before a policy selects their pods.
@@ -137,7 +137,7 @@ func TestPodsSelectedLater(t *testing.T) {
 	var talks []talk
 	for _, proto := range []byte{unix.IPPROTO_TCP, unix.IPPROTO_UDP} {
 		k := talk{proto, [2]uint16{45000, 40000}}
-		w.want(true, k, client, syn, "no policy selects the ends")
+		w.want(true, k, testClient, syn, "no policy selects the ends")
 		talks = append(talks, k)
 	}
 	w.isolate("ingress", "deny * -> client")
@@ -147,7 +147,7 @@ func TestPodsSelectedLater(t *testing.T) {
 	w.isolate("ingress", "deny * -> server")
 	for _, k := range talks {
 		w.want(false, k, server, ack, "an answer of an isolated server")
-		w.want(false, k, client, ack, "its client")
+		w.want(false, k, testClient, ack, "its client")
 	}
 }
 
@@ -159,7 +159,7 @@ func TestConnectionsOlderThanPodPolicies(t *testing.T) {
 	w.isolate("ingress", "deny * -> server")
 	k := talk{unix.IPPROTO_TCP, [2]uint16{40000, 81}}
 	w.want(false, k, server, ack, "an answer that is denied")
-	w.want(false, k, client, ack, "its client")
+	w.want(false, k, testClient, ack, "its client")
 }
 
 // A reply in flight when the first policy arrives opens no way to its client. After a second, ports no longer decide the direction.
@@ -167,7 +167,7 @@ func TestDatagramsOlderThanPodPolicies(t *testing.T) {
 	w := newWire(t)
 	k, began := talk{unix.IPPROTO_UDP, [2]uint16{40000, 53}}, time.Now()
 	w.isolate("ingress", "deny * -> server")
-	for open := false; !open; open = w.passes(k, client, 0) {
+	for open := false; !open; open = w.passes(k, testClient, 0) {
 		if !w.passes(k, server, 0) || time.Since(began) > 20*time.Second {
 			t.Fatal("the server cannot begin a flow")
 		}
@@ -198,16 +198,16 @@ func TestConnectionsKeepTheirDirection(t *testing.T) {
 		}
 	}
 	set("deny server -> client")
-	want(true, client, syn, "SYN")
+	want(true, testClient, syn, "SYN")
 	want(true, server, syn|ack, "its answer")
-	want(true, client, ack, "ACK")
+	want(true, testClient, ack, "ACK")
 	want(false, server, syn, "a connection the other way between the same ports")
 	set("deny client -> server")
 	want(false, server, ack, "an answer to what is denied now")
 	want(false, server, ack, "its retransmission")
-	want(false, client, ack, "the client")
+	want(false, testClient, ack, "the client")
 	want(true, server, syn, "a connection the other way, which is allowed now")
-	want(true, client, syn|ack, "its answer")
+	want(true, testClient, syn|ack, "its answer")
 	set("deny client -> server tcp")
 	want(true, server, ack, "the same after a change")
 }

@@ -20,14 +20,14 @@ import (
 	"weave.example/weave/stack/policy"
 )
 
-// A Judge explains what is allowed on this host. A Loop is one. In a cluster, another adds the network policies of Kubernetes.
+// A Judge explains what is allowed on this host. An Enforcer is one. In a cluster, another adds the network policies of Kubernetes.
 type Judge interface {
 	PolicyStatus(context.Context) (api.PolicyStatus, error)
 	TestPolicy(context.Context, api.Flow) (api.PolicyVerdict, error)
 }
 
 // Operations returns the operations on the policy. j answers the questions about it.
-func (l *Loop) Operations(j Judge) []api.Handler {
+func (l *Enforcer) Operations(j Judge) []api.Handler {
 	return []api.Handler{
 		api.SetPolicy.By(func(ctx context.Context, q api.PolicySource) (api.Warnings, error) {
 			return l.setPolicy(ctx, q.Text, false)
@@ -57,7 +57,7 @@ func (l *Loop) Operations(j Judge) []api.Handler {
 }
 
 // Describe adds the policy to the host's description.
-func (l *Loop) Describe(ctx context.Context, d *api.Description) {
+func (l *Enforcer) Describe(ctx context.Context, d *api.Description) {
 	d.AddProblems(api.ProblemOverruled, l.overruledProblem())
 	if texts := l.disputes.Load(); texts != nil {
 		d.AddProblems(api.ProblemDenial, *texts...)
@@ -76,7 +76,7 @@ func (l *Loop) Describe(ctx context.Context, d *api.Description) {
 }
 
 // setPolicy implements api.SetPolicy and api.AuditPolicy.
-func (l *Loop) setPolicy(ctx context.Context, text string, audit bool) (warnings []string, err error) {
+func (l *Enforcer) setPolicy(ctx context.Context, text string, audit bool) (warnings []string, err error) {
 	text, err = textfile.Decode([]byte(text))
 	if err != nil {
 		return nil, api.Invalid(err.Error())
@@ -103,7 +103,7 @@ func (l *Loop) setPolicy(ctx context.Context, text string, audit bool) (warnings
 }
 
 // ClearPolicy implements api.ClearPolicy.
-func (l *Loop) ClearPolicy(ctx context.Context) (api.Warnings, error) {
+func (l *Enforcer) ClearPolicy(ctx context.Context) (api.Warnings, error) {
 	had := l.Shown.Load() != nil
 	_, warnings, err := l.change(ctx, policy.Set{})
 	if !had && err == nil {
@@ -113,7 +113,7 @@ func (l *Loop) ClearPolicy(ctx context.Context) (api.Warnings, error) {
 }
 
 // undoPolicy implements api.UndoPolicy.
-func (l *Loop) undoPolicy(ctx context.Context) (api.Warnings, error) {
+func (l *Enforcer) undoPolicy(ctx context.Context) (api.Warnings, error) {
 	text, warnings, err := l.change(ctx, undoCommand{})
 	if _, audit := filter.Source(text); audit {
 		warnings = append(warnings, "the policy before was an audit, so nothing is denied now")
@@ -124,7 +124,7 @@ func (l *Loop) undoPolicy(ctx context.Context) (api.Warnings, error) {
 }
 
 // undo returns the input that brings back the policy before the present one.
-func (l *Loop) undo() (policy.Set, error) {
+func (l *Enforcer) undo() (policy.Set, error) {
 	switch d := l.core.Document(); {
 	case d.Before != nil:
 		return policy.Set{Text: *d.Before}, nil
@@ -137,7 +137,7 @@ func (l *Loop) undo() (policy.Set, error) {
 }
 
 // change submits a command and returns the new policy's text. The warnings name the hosts on which it may not be in force.
-func (l *Loop) change(ctx context.Context, command any) (text string, warnings []string, err error) {
+func (l *Enforcer) change(ctx context.Context, command any) (text string, warnings []string, err error) {
 	r, err := l.ask(ctx, command)
 	if err != nil {
 		return "", nil, err
@@ -146,25 +146,25 @@ func (l *Loop) change(ctx context.Context, command any) (text string, warnings [
 }
 
 // PolicyStatus implements api.GetPolicyStatus.
-func (l *Loop) PolicyStatus(ctx context.Context) (api.PolicyStatus, error) {
+func (l *Enforcer) PolicyStatus(ctx context.Context) (api.PolicyStatus, error) {
 	r, err := l.ask(ctx, statusQuestion{})
 	return r.status, err
 }
 
 // TestPolicy implements api.TestPolicy.
-func (l *Loop) TestPolicy(ctx context.Context, f api.Flow) (api.PolicyVerdict, error) {
+func (l *Enforcer) TestPolicy(ctx context.Context, f api.Flow) (api.PolicyVerdict, error) {
 	r, err := l.ask(ctx, testQuestion{f.From, f.To, f.Service})
 	return r.verdict, err
 }
 
 // ask submits a request to the loop and waits for the reply.
-func (l *Loop) ask(ctx context.Context, in any) (policyReply, error) {
+func (l *Enforcer) ask(ctx context.Context, in any) (policyReply, error) {
 	r, err := l.loop.Call(ctx, in)
 	return r, cmp.Or(err, r.err)
 }
 
 // Show reads the counters and returns the policy's status. If there is a policy, it also publishes the status in Shown.
-func (l *Loop) Show() api.PolicyStatus {
+func (l *Enforcer) Show() api.PolicyStatus {
 	d := l.core.Document()
 	s := api.PolicyStatus{Version: d.Number, Fault: l.trouble(), Endpoints: l.Table.Len(), Rules: []api.PolicyRule{}, Groups: []api.PolicyGroup{}, Other: []api.PolicyCount{}}
 	s.Text, s.Audit = filter.Source(d.Text)
@@ -204,7 +204,7 @@ func (l *Loop) Show() api.PolicyStatus {
 }
 
 // noteCounted is like noteUntracked for a reading. The kernel's counter outlives a daemon, so its first value shows no overflow.
-func (l *Loop) noteCounted(count uint64) {
+func (l *Enforcer) noteCounted(count uint64) {
 	if l.Bridge != nil && !l.untracked.read {
 		l.untracked.count = count
 	}
@@ -213,7 +213,7 @@ func (l *Loop) noteCounted(count uint64) {
 }
 
 // noteUntracked reports a failure while the flow table overflows. count is the value of its counter.
-func (l *Loop) noteUntracked(count uint64) {
+func (l *Enforcer) noteUntracked(count uint64) {
 	now := time.Now()
 	if count > l.untracked.count {
 		l.untracked.until = now.Add(policyOverflow)
@@ -227,7 +227,7 @@ func (l *Loop) noteUntracked(count uint64) {
 }
 
 // counts reads the counters of this host.
-func (l *Loop) counts() map[string]runtime.PolicyCount {
+func (l *Enforcer) counts() map[string]runtime.PolicyCount {
 	if l.Bridge != nil {
 		counts, err := l.Bridge.PolicyCounts()
 		if err != nil {
@@ -253,12 +253,12 @@ func (l *Loop) counts() map[string]runtime.PolicyCount {
 }
 
 // command converts a command for the API.
-func (l *Loop) command(c policy.Command) api.PolicyCommand {
+func (l *Enforcer) command(c policy.Command) api.PolicyCommand {
 	return api.PolicyCommand{Author: l.peerName(c.Author), SetAt: c.Time, Cleared: c.Cleared}
 }
 
 // peerName formats a peer's name and nickname.
-func (l *Loop) peerName(n peer.Name) string {
+func (l *Enforcer) peerName(n peer.Name) string {
 	if nick := l.Table.Nickname(n); nick != "" {
 		return n.String() + "(" + nick + ")"
 	}
@@ -266,7 +266,7 @@ func (l *Loop) peerName(n peer.Name) string {
 }
 
 // test returns the verdict for the first packet of a flow.
-func (l *Loop) test(q testQuestion) (api.PolicyVerdict, error) {
+func (l *Enforcer) test(q testQuestion) (api.PolicyVerdict, error) {
 	var v api.PolicyVerdict
 	var proto uint8
 	var port uint16
@@ -314,7 +314,7 @@ func (l *Loop) test(q testQuestion) (api.PolicyVerdict, error) {
 }
 
 // InForce returns the policy that this host enforces, or nil. By then the Table has all changes of this host's endpoints.
-func (l *Loop) InForce(ctx context.Context) (*filter.Document, error) {
+func (l *Enforcer) InForce(ctx context.Context) (*filter.Document, error) {
 	var doc *filter.Document
 	if _, err := l.ask(ctx, inspection(func() {
 		if l.unread == nil && l.refusal().Err == nil {
@@ -327,4 +327,4 @@ func (l *Loop) InForce(ctx context.Context) (*filter.Document, error) {
 }
 
 // Outdated returns a channel that signals a new policy or an address that was given up. Earlier packets should then be named soon.
-func (l *Loop) Outdated() <-chan struct{} { return l.outdated }
+func (l *Enforcer) Outdated() <-chan struct{} { return l.outdated }

@@ -39,12 +39,12 @@ func (c *Client) endpoint() policy.Endpoint {
 }
 
 // Sync returns once the policy applies to the clients as they are now, or ctx has ended.
-func (l *Loop) Sync(ctx context.Context) {
+func (l *Enforcer) Sync(ctx context.Context) {
 	_, _ = l.ask(ctx, catchUp{})
 }
 
 // pollClients applies the changes of the clients and of their sites. It returns an input if their addresses have changed.
-func (l *Loop) pollClients() []any {
+func (l *Enforcer) pollClients() []any {
 	if l.Clients == nil {
 		return nil
 	}

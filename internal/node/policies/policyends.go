@@ -20,7 +20,7 @@ type end struct {
 }
 
 // ends returns one end for each address of an endpoint.
-func (l *Loop) ends(k members.Key) []end {
+func (l *Enforcer) ends(k members.Key) []end {
 	e := l.Table.Get(k)
 	var out []end
 	for i, a := range e.Addrs {
@@ -38,7 +38,7 @@ func (l *Loop) ends(k members.Key) []end {
 
 // find returns the ends that a word stands for: those of one endpoint, or of one address. An address need not be known. A name means what it
 // means to the holder of from, if there is one.
-func (l *Loop) find(word string, from []end) (ends []end, err error) {
+func (l *Enforcer) find(word string, from []end) (ends []end, err error) {
 	d := l.Table.Directory()
 	ref := d.Parse(word)
 	found, by := d.Find(ref)
@@ -109,7 +109,7 @@ func pair(from, to []end) (a, b end, least distance, ok bool) {
 }
 
 // describe converts an end for the API.
-func (l *Loop) describe(e end) api.PolicyEnd {
+func (l *Enforcer) describe(e end) api.PolicyEnd {
 	out := api.PolicyEnd{Address: e.addr.String()}
 	if known := l.Table.Get(e.holder); len(known.Addrs) > 0 {
 		if out.Name = e.holder.ID; !e.holder.Origin.IsZero() {

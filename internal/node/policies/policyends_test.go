@@ -45,7 +45,7 @@ func TestPair(t *testing.T) {
 // A word stands for the addresses of one container. An address need not be a container's.
 func TestFind(t *testing.T) {
 	one, two := peer.Name{2, 0, 0, 0, 0, 1}, peer.Name{2, 0, 0, 0, 0, 2}
-	l := &Loop{Table: members.New(func() *networks.View { return &networks.View{Networks: networks.List{{Name: "back", Segment: 1}}} })}
+	l := &Enforcer{Table: members.New(func() *networks.View { return &networks.View{Networks: networks.List{{Name: "back", Segment: 1}}} })}
 	l.Table.SetNickname(one, "one")
 	l.Table.SetNickname(two, "two")
 	put := func(host peer.Name, id, name string, addrs ...string) { // the second address is in segment 1

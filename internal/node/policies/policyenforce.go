@@ -12,7 +12,7 @@ import (
 )
 
 // applyDocument parses the core's document and enforces it.
-func (l *Loop) applyDocument() {
+func (l *Enforcer) applyDocument() {
 	defer queue.Wake(l.outdated)
 	defer l.noteDisputes()
 	defer func() { l.Policed(l.denies()) }()
@@ -45,7 +45,7 @@ func (l *Loop) applyDocument() {
 }
 
 // enforce installs the whole policy in the kernel or the data plane.
-func (l *Loop) enforce() error {
+func (l *Enforcer) enforce() error {
 	switch {
 	case l.Bridge != nil && l.doc == nil:
 		return l.Bridge.SetPolicy(nil)
@@ -67,7 +67,7 @@ func (l *Loop) enforce() error {
 }
 
 // enforceChanges installs changes of members.
-func (l *Loop) enforceChanges(list []filter.Change) {
+func (l *Enforcer) enforceChanges(list []filter.Change) {
 	switch {
 	case len(list) == 0:
 	case l.Bridge == nil:
@@ -80,14 +80,14 @@ func (l *Loop) enforceChanges(list []filter.Change) {
 }
 
 // retry installs the whole policy again after a failure.
-func (l *Loop) retry() {
+func (l *Enforcer) retry() {
 	l.due.retry = time.Time{}
 	l.noteResult(l.enforce())
 	l.Show()
 }
 
 // noteResult records the result of enforcement, and schedules a retry after a failure.
-func (l *Loop) noteResult(err error) {
+func (l *Enforcer) noteResult(err error) {
 	if err == nil {
 		l.fault = ""
 		return
@@ -102,11 +102,11 @@ func (l *Loop) noteResult(err error) {
 }
 
 // changed applies added, removed and modified endpoints.
-func (l *Loop) changed(list []policy.Change) { l.enforceChanges(l.record(list)) }
+func (l *Enforcer) changed(list []policy.Change) { l.enforceChanges(l.record(list)) }
 
 // record puts changes of endpoints into the table, and returns the changes of members. If allowed addresses change sides, it
 // enforces the whole policy instead.
-func (l *Loop) record(list []policy.Change) []filter.Change {
+func (l *Enforcer) record(list []policy.Change) []filter.Change {
 	defer l.noteDisputes()
 	var all []filter.Change
 	holders := false

@@ -19,7 +19,7 @@ import (
 var testThere = api.Op[api.Flow, api.PolicyVerdict]{Method: "policy.test"}
 
 // applyStopped puts the stopped containers of some owners in force. The core does not report their changes.
-func (l *Loop) applyStopped(owners map[string]bool) {
+func (l *Enforcer) applyStopped(owners map[string]bool) {
 	var list []policy.Change
 	for id := range owners {
 		k := members.Key{Origin: l.Name, ID: id}
@@ -31,7 +31,7 @@ func (l *Loop) applyStopped(owners map[string]bool) {
 }
 
 // stoppedAt describes the stopped container for which a rule denies a flow, or returns "".
-func (l *Loop) stoppedAt(rule int, from, to end) string {
+func (l *Enforcer) stoppedAt(rule int, from, to end) string {
 	all := l.members.Stopped()
 	for i, e := range []end{from, to} {
 		for _, d := range all[l.Table.ForFilter(e.holder, policy.Endpoint{}).ID] {
@@ -45,7 +45,7 @@ func (l *Loop) stoppedAt(rule int, from, to end) string {
 }
 
 // describeStopped describes a result of filter.Members.Stopped, or a dispute with a stopped container.
-func (l *Loop) describeStopped(d filter.Dispute) string {
+func (l *Enforcer) describeStopped(d filter.Dispute) string {
 	effect := "that rule applies to " + d.Name + " too"
 	if lost := l.doc.Operands[d.Operand]; !lost.Denies {
 		effect = fmt.Sprintf("no allow rule for %q applies to %s", lost.Text, d.Name)
@@ -55,7 +55,7 @@ func (l *Loop) describeStopped(d filter.Dispute) string {
 }
 
 // withOtherHosts returns a verdict that allows a flow, unless the host of an end denies the flow for a container that only it knows.
-func (l *Loop) withOtherHosts(ctx context.Context, v api.PolicyVerdict) api.PolicyVerdict {
+func (l *Enforcer) withOtherHosts(ctx context.Context, v api.PolicyVerdict) api.PolicyVerdict {
 	if !v.Allowed || v.Audited {
 		return v
 	}
@@ -76,7 +76,7 @@ func (l *Loop) withOtherHosts(ctx context.Context, v api.PolicyVerdict) api.Poli
 }
 
 // hostsOf returns the other hosts of a verdict's ends, each with its name for users. It returns none without a policy.
-func (l *Loop) hostsOf(v api.PolicyVerdict) map[peer.Name]string {
+func (l *Enforcer) hostsOf(v api.PolicyVerdict) map[peer.Name]string {
 	hosts := map[peer.Name]string{}
 	for _, e := range []api.PolicyEnd{v.From, v.To} {
 		if name, err := peer.ParseName(e.Origin); err == nil && name != l.Name && !v.NoPolicy {

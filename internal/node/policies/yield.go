@@ -11,7 +11,7 @@ import (
 
 // Yield replaces this host's document by that of a network, which may be the zero Document, and forgets the old one's history. The host
 // must see no peer yet.
-func (l *Loop) Yield(ctx context.Context, network policy.Document) error {
+func (l *Enforcer) Yield(ctx context.Context, network policy.Document) error {
 	if _, err := l.ask(ctx, policy.Yield{Document: network}); err != nil {
 		return fmt.Errorf("take the network's policy: %w", err)
 	}
@@ -19,7 +19,7 @@ func (l *Loop) Yield(ctx context.Context, network policy.Document) error {
 }
 
 // saveYield stores the outcome of a policy.Yield.
-func (l *Loop) saveYield(now time.Time, network policy.Document) error {
+func (l *Enforcer) saveYield(now time.Time, network policy.Document) error {
 	if had := l.core.Document(); had.Same(&network) {
 		return nil
 	}

@@ -127,7 +127,7 @@ func (ns *Networks) Sealed(list []Port) bool {
 	return !slices.ContainsFunc(list, func(p Port) bool { return !ns.Of(p.Segment, p.Endpoint).Internal })
 }
 
-// Forwards implements names.Host.Forwards.
+// Forwards implements names.ServerConfig.Forwards.
 func (ns *Networks) Forwards(segment uint16, client netip.Addr) bool {
 	for _, p := range ns.Ports.At(client) {
 		if p.Segment == segment {

@@ -27,8 +27,8 @@ type Records struct {
 	byID map[string]Record
 }
 
-// Open loads the records.
-func Open(st *store.Store) *Records {
+// OpenRecords loads the records.
+func OpenRecords(st *store.Store) *Records {
 	rs := &Records{store: st, byID: map[string]Record{}, held: map[string]*hold{}}
 	store.Load(st, prefix, func(id string, r Record) bool {
 		rs.byID[id] = r

@@ -28,7 +28,7 @@ func TestChanges(t *testing.T) {
 	r.Names[0] = "put"
 	got, _ := b.Records.Get("a")
 	got.Names[0] = "got"
-	for _, rs := range []*records.Records{b.Records, records.Open(b.Store)} {
+	for _, rs := range []*records.Records{b.Records, records.OpenRecords(b.Store)} {
 		if got, _ := rs.Get("a"); !slices.Equal(got.Names, []string{"web"}) {
 			t.Errorf("the names are %q, want web", got.Names)
 		}
@@ -41,7 +41,7 @@ func TestChanges(t *testing.T) {
 	if want := []string{"a", "a", "endpoint", api.HostOwner}; !slices.Equal(heard, want) {
 		t.Errorf("announced %q, want %q", heard, want)
 	}
-	if left := records.Open(b.Store).IDs(); len(left) > 0 {
+	if left := records.OpenRecords(b.Store).IDs(); len(left) > 0 {
 		t.Errorf("%q are still saved", left)
 	}
 }

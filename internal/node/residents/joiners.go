@@ -10,7 +10,7 @@ import (
 )
 
 // SetJoiners replaces the joiners that are outdated by those that an engine has found.
-func (t *Table) SetJoiners(outdated func(id string) bool, found []runtime.Container) {
+func (t *Residents) SetJoiners(outdated func(id string) bool, found []runtime.Container) {
 	t.mu.Lock()
 	was := t.joiners
 	now := slices.DeleteFunc(slices.Clone(was), func(c runtime.Container) bool { return outdated(c.ID) })
@@ -34,7 +34,7 @@ func (t *Table) SetJoiners(outdated func(id string) bool, found []runtime.Contai
 }
 
 // joinedBy returns the owner IDs whose namespaces some joiners may enter.
-func (t *Table) joinedBy(joiners []runtime.Container) (owners []string) {
+func (t *Residents) joinedBy(joiners []runtime.Container) (owners []string) {
 	refs := map[string]bool{}
 	for _, c := range joiners {
 		refs[c.Joined()] = true
@@ -56,7 +56,7 @@ func (t *Table) joinedBy(joiners []runtime.Container) (owners []string) {
 
 // Joiners returns the containers that enter the namespace of a container or an owner whenever they start, also by way of each other. They
 // may run already. Only the ID and the name in of matter.
-func (t *Table) Joiners(of runtime.Container) (all []runtime.Container) {
+func (t *Residents) Joiners(of runtime.Container) (all []runtime.Container) {
 	if t == nil {
 		return nil
 	}

@@ -16,8 +16,8 @@ import (
 	"weave.example/weave/stack/filter"
 )
 
-// A Table holds the running containers of this host.
-type Table struct {
+// Residents holds the running containers of this host.
+type Residents struct {
 	ports    *ports.Ports
 	run      string
 	log      *slog.Logger
@@ -33,9 +33,9 @@ type Table struct {
 	joiners []runtime.Container           // by ID; replaced as a whole
 }
 
-// Open loads the containers that are recorded in the socket's directory run.
-func Open(ps *ports.Ports, run string, log *slog.Logger) *Table {
-	t := &Table{ports: ps, run: run, log: log, byID: map[string]left.Resident{}, space: map[runtime.Identity][]string{}}
+// OpenResidents loads the containers that are recorded in the socket's directory run.
+func OpenResidents(ps *ports.Ports, run string, log *slog.Logger) *Residents {
+	t := &Residents{ports: ps, run: run, log: log, byID: map[string]left.Resident{}, space: map[runtime.Identity][]string{}}
 	t.joiners = left.Joiners(run)
 	t.Load()
 	return t
@@ -43,13 +43,13 @@ func Open(ps *ports.Ports, run string, log *slog.Logger) *Table {
 
 // OnChange subscribes to the changes in shared namespaces. f gets the IDs of the owner and of all containers there. OnChange must be called
 // before any loop runs.
-func (t *Table) OnChange(f func(ids ...string)) { t.onChange = append(t.onChange, f) }
+func (t *Residents) OnChange(f func(ids ...string)) { t.onChange = append(t.onChange, f) }
 
 // OnPut subscribes to the containers that have come or changed, even alone in their namespaces. It must be called before any loop runs.
-func (t *Table) OnPut(f func(id string)) { t.onPut = append(t.onPut, f) }
+func (t *Residents) OnPut(f func(id string)) { t.onPut = append(t.onPut, f) }
 
 // changed announces that r has come, gone or changed.
-func (t *Table) changed(r left.Resident) {
+func (t *Residents) changed(r left.Resident) {
 	ids := []string{r.ID}
 	for _, other := range t.In(r.Namespace) {
 		ids = append(ids, other.ID)
@@ -68,7 +68,7 @@ func (t *Table) changed(r left.Resident) {
 }
 
 // Load adds the containers that only a file has reported.
-func (t *Table) Load() {
+func (t *Residents) Load() {
 	for _, r := range left.Residents(t.run, func(id string) bool { return !t.Has(id) }) {
 		if r.Down {
 			t.put(r)
@@ -86,7 +86,7 @@ func (t *Table) Load() {
 }
 
 // Put adds a running container, unless it is in the host's namespace. For a known one it takes over the name, and what was unknown.
-func (t *Table) Put(c runtime.Container) {
+func (t *Residents) Put(c runtime.Container) {
 	if t == nil {
 		return
 	}
@@ -95,7 +95,7 @@ func (t *Table) Put(c runtime.Container) {
 	}
 }
 
-func (t *Table) put(r left.Resident) {
+func (t *Residents) put(r left.Resident) {
 	t.mu.Lock()
 	was, known := t.byID[r.ID]
 	if known && r.Down { // an outdated file
@@ -142,7 +142,7 @@ func updated(was, now left.Resident) left.Resident {
 }
 
 // set stores r, and reports whether that is a change. t.mu must be held.
-func (t *Table) set(r left.Resident) bool {
+func (t *Residents) set(r left.Resident) bool {
 	if reflect.DeepEqual(t.byID[r.ID], r) {
 		return false
 	}
@@ -159,13 +159,13 @@ func (t *Table) set(r left.Resident) bool {
 }
 
 // noteSaved records that a file could not be written, or with nil that all have been. t.mu must be held.
-func (t *Table) noteSaved(err error) {
+func (t *Residents) noteSaved(err error) {
 	t.unsaved = err != nil
 	failure.Note(t.log, err, "cannot record the running containers; after a restart, weave knows them only once their engine answers")
 }
 
 // Resave writes all files again, if one could not be written.
-func (t *Table) Resave() {
+func (t *Residents) Resave() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.unsaved || t.reset {
@@ -179,7 +179,7 @@ func (t *Table) Resave() {
 }
 
 // unlist takes a container out of the maps. t.mu must be held.
-func (t *Table) unlist(id string) {
+func (t *Residents) unlist(id string) {
 	at := t.byID[id].Namespace.ID
 	delete(t.byID, id)
 	t.space[at] = slices.DeleteFunc(t.space[at], func(other string) bool { return other == id })
@@ -189,7 +189,7 @@ func (t *Table) unlist(id string) {
 }
 
 // Delete removes a container, unless it has restarted since r was read.
-func (t *Table) Delete(r left.Resident) {
+func (t *Residents) Delete(r left.Resident) {
 	t.mu.Lock()
 	same := t.byID[r.ID].Namespace == r.Namespace
 	if same {
@@ -203,7 +203,7 @@ func (t *Table) Delete(r left.Resident) {
 }
 
 // Retire is like Delete, but keeps the container as Down until it runs again.
-func (t *Table) Retire(r left.Resident) {
+func (t *Residents) Retire(r left.Resident) {
 	t.mu.Lock()
 	r.Down = true
 	changed := t.byID[r.ID].Namespace == r.Namespace && t.set(r)
@@ -214,7 +214,7 @@ func (t *Table) Retire(r left.Resident) {
 }
 
 // Reset deletes the files for good.
-func (t *Table) Reset() error {
+func (t *Residents) Reset() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.reset = true
@@ -222,14 +222,14 @@ func (t *Table) Reset() error {
 }
 
 // SetPoliced says whether the network has a policy that denies. The files have that when SetPoliced returns.
-func (t *Table) SetPoliced(policed bool) {
+func (t *Residents) SetPoliced(policed bool) {
 	if t.policed.Swap(policed) != policed {
 		t.NotePoliced()
 	}
 }
 
 // NotePoliced notes for the hook in which namespaces a policy holds.
-func (t *Table) NotePoliced() {
+func (t *Residents) NotePoliced() {
 	for _, was := range t.All() {
 		attached := t.ports.OwnerIn(was.Namespace) != ""
 		t.mu.Lock()
@@ -243,7 +243,7 @@ func (t *Table) NotePoliced() {
 }
 
 // Get returns a container, which may have ended.
-func (t *Table) Get(id string) (r left.Resident, known bool) {
+func (t *Residents) Get(id string) (r left.Resident, known bool) {
 	if t == nil {
 		return r, false
 	}
@@ -254,13 +254,13 @@ func (t *Table) Get(id string) (r left.Resident, known bool) {
 }
 
 // Has reports whether Get knows a container that is not Down.
-func (t *Table) Has(id string) bool {
+func (t *Residents) Has(id string) bool {
 	r, known := t.Get(id)
 	return known && !r.Down
 }
 
 // All returns what Get does for all containers.
-func (t *Table) All() []left.Resident {
+func (t *Residents) All() []left.Resident {
 	if t == nil {
 		return nil
 	}
@@ -270,10 +270,10 @@ func (t *Table) All() []left.Resident {
 }
 
 // In returns the containers that run in a namespace, by name.
-func (t *Table) In(namespace runtime.Target) []left.Resident { return t.others(namespace, "") }
+func (t *Residents) In(namespace runtime.Target) []left.Resident { return t.others(namespace, "") }
 
 // others is like In without the container that has an ID.
-func (t *Table) others(namespace runtime.Target, id string) (all []left.Resident) {
+func (t *Residents) others(namespace runtime.Target, id string) (all []left.Resident) {
 	if t == nil {
 		return nil
 	}
@@ -290,7 +290,7 @@ func (t *Table) others(namespace runtime.Target, id string) (all []left.Resident
 }
 
 // Beside returns the other containers that run in the namespace of a container or an owner, by name.
-func (t *Table) Beside(id string) []left.Resident {
+func (t *Residents) Beside(id string) []left.Resident {
 	if t == nil {
 		return nil
 	}
@@ -306,7 +306,7 @@ func (t *Table) Beside(id string) []left.Resident {
 }
 
 // OwnerOf returns the owner ID of the interfaces in a container's namespace, or "".
-func (t *Table) OwnerOf(id string) string {
+func (t *Residents) OwnerOf(id string) string {
 	if r, known := t.Get(id); known && !r.Down {
 		return t.ports.OwnerIn(r.Namespace)
 	}
@@ -314,7 +314,7 @@ func (t *Table) OwnerOf(id string) string {
 }
 
 // Incomplete reports whether a container of a pod is Down. id is that of the pod's infra container, or of a member.
-func (t *Table) Incomplete(id string) bool {
+func (t *Residents) Incomplete(id string) bool {
 	r, known := t.Get(id)
 	if !known {
 		return false

@@ -15,7 +15,7 @@ import (
 
 // A pod has an attached infra container with the process 1, and a member with the process 2.
 type pod struct {
-	*Table
+	*Residents
 	infra, member runtime.Container
 	running       map[string]bool // by process ID; all are in one namespace
 }
@@ -34,7 +34,7 @@ func newPod(t *testing.T) *pod {
 		namespace.Text = pid
 		return namespace, nil
 	}
-	p.Table = Open(b.Ports, t.TempDir(), nodetest.Quiet)
+	p.Residents = OpenResidents(b.Ports, t.TempDir(), nodetest.Quiet)
 	return p
 }
 
@@ -59,7 +59,7 @@ func TestMembersOutlastTheDaemon(t *testing.T) {
 	if err := left.ResidentOf(unheard, nodetest.Namespace(1)).Save(p.run); err != nil {
 		t.Fatal(err)
 	}
-	p.Table = Open(p.ports, p.run, p.log)
+	p.Residents = OpenResidents(p.ports, p.run, p.log)
 	p.wantBeside(t, "logs", "web")
 	if r, _ := p.Get(p.infra.ID); !r.Infra || p.OwnerOf(unheard.ID) != p.infra.ID {
 		t.Errorf("the infra container is %+v, and the owner %q", r, p.OwnerOf(unheard.ID))
@@ -69,7 +69,7 @@ func TestMembersOutlastTheDaemon(t *testing.T) {
 	}
 	p.running["2"] = false
 	p.wantBeside(t, "logs")
-	p.Table = Open(p.ports, p.run, p.log)
+	p.Residents = OpenResidents(p.ports, p.run, p.log)
 	if files := left.Residents(p.run, func(string) bool { return true }); len(files) != 2 {
 		t.Errorf("want two files, got %+v", files)
 	}
@@ -147,7 +147,7 @@ func TestJoiners(t *testing.T) {
 			t.Errorf("the owner has not heard of a joiner of %s", target)
 		}
 	}
-	p.Table = Open(p.ports, p.run, p.log)
+	p.Residents = OpenResidents(p.ports, p.run, p.log)
 	want("a", "b")
 	p.SetJoiners(func(id string) bool { return id == "id-a" }, nil)
 	want("b")

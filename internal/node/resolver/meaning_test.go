@@ -26,7 +26,7 @@ func (e *engine) SearchOrder(string) []runtime.Endpoint { return e.order }
 
 func newResolver(t *testing.T, b nodetest.Base, e *engine) *Resolver {
 	served := b.Names(t)
-	return New(Config{
+	return NewResolver(ResolverConfig{
 		Cfg: served.Cfg, Records: b.Records, Ports: b.Ports, Networks: b.Networks, Names: served,
 		Claims: func() *single.View { return &single.View{} }, Engines: []Engine{{LocalNames: e}},
 	})

@@ -14,17 +14,17 @@ import (
 
 // A Resolver answers the name server's questions about containers.
 type Resolver struct {
-	Config
+	ResolverConfig
 	servers *hostServers
 }
 
-// Config holds the dependencies of a Resolver.
-type Config struct {
+// ResolverConfig holds the dependencies of a Resolver.
+type ResolverConfig struct {
 	Cfg      config.NameConfig
 	Records  *records.Records
 	Ports    *ports.Ports
 	Networks *ports.Networks
-	Names    *names.Loop
+	Names    *names.Server
 	Claims   func() *single.View
 	Engines  []Engine // all are asked, because a port does not tell its engine; the first that knows an answer decides
 }
@@ -59,9 +59,9 @@ type Neighbour struct {
 	Private bool // its short names stay the engine's, even if it has asked weave for them
 }
 
-// New returns a Resolver.
-func New(cfg Config) *Resolver {
-	return &Resolver{Config: cfg, servers: newHostServers(cfg.Cfg.ResolvConf)}
+// NewResolver returns a Resolver.
+func NewResolver(cfg ResolverConfig) *Resolver {
+	return &Resolver{ResolverConfig: cfg, servers: newHostServers(cfg.Cfg.ResolvConf)}
 }
 
 // Intercept is a ports.Interceptor.

@@ -21,7 +21,7 @@ import (
 type fakeHost struct {
 	hostnet.Stack
 	view      expose.View
-	forwarded []hostnet.Port
+	forwarded []hostnet.HostPort
 	refused   uint16 // a port
 }
 
@@ -45,9 +45,9 @@ func (h *fakeHost) Hide(context.Context, api.HideRequest) (api.AttachReply, erro
 	return api.AttachReply{}, nil
 }
 
-func (h *fakeHost) Forward(list []hostnet.Port) error {
+func (h *fakeHost) Forward(list []hostnet.HostPort) error {
 	h.forwarded = list
-	if slices.ContainsFunc(list, func(f hostnet.Port) bool { return f.At.Port() == h.refused }) {
+	if slices.ContainsFunc(list, func(f hostnet.HostPort) bool { return f.At.Port() == h.refused }) {
 		return errors.New("refused")
 	}
 	return nil
@@ -61,8 +61,8 @@ func TestLifeOfAPublishedPort(t *testing.T) {
 	}
 	defer st.Close()
 	host := &fakeHost{refused: 54}
-	cfg := Config{Store: st, Stack: host, Host: host, Log: slog.New(slog.DiscardHandler)}
-	s := New(cfg)
+	cfg := ServicesConfig{Store: st, Stack: host, Host: host, Log: slog.New(slog.DiscardHandler)}
+	s := NewServices(cfg)
 	publish := func(port string) error {
 		_, err := s.expose(t.Context(), api.ExposeRequest{Import: []string{port + ":127.0.0.1:5353/udp"}})
 		return err
@@ -78,7 +78,7 @@ func TestLifeOfAPublishedPort(t *testing.T) {
 	expect("publish another", publish("54"), "refused "+first)
 
 	host.forwarded = nil
-	s = New(cfg)
+	s = NewServices(cfg)
 	err = s.Restore(t.Context())
 	s.Resume()
 	expect("restart", err, "<nil> "+first)

@@ -9,7 +9,7 @@ import (
 
 func TestServiceWithoutItsNetworkIsOneProblem(t *testing.T) {
 	waiting := expose.Member{Network: "wiki", Problem: "this host waits"}
-	s := New(Config{Host: &fakeHost{view: expose.View{Separate: []expose.Member{waiting}}}})
+	s := NewServices(ServicesConfig{Host: &fakeHost{view: expose.View{Separate: []expose.Member{waiting}}}})
 	targets := []api.ServiceTarget{{At: "80", Proto: "tcp", Target: "db:80", State: stateDown, Network: "wiki"}}
 	s.explain(t.Context(), targets)
 	s.shown.Store(&targets)

@@ -17,8 +17,8 @@ const keyServices = "services"
 // savedServices is the state of Services. It is saved as JSON and survives a reboot.
 type savedServices struct {
 	List      []api.PortService
-	Forwarded []hostnet.Port `json:"Led"`        // last applied, so that a restart does not interrupt forwarding
-	Loss      string         `json:",omitempty"` // why List lacks services that were saved; load reports it once
+	Forwarded []hostnet.HostPort `json:"Led"`        // last applied, so that a restart does not interrupt forwarding
+	Loss      string             `json:",omitempty"` // why List lacks services that were saved; load reports it once
 }
 
 // load reads the record, if there is one. It reports damage, and keeps only what it could read.
@@ -31,7 +31,7 @@ func (s *Services) load() {
 		s.saved = savedServices{Loss: err.Error()}
 	}
 	if s.saved.Loss != "" {
-		failure.Note(s.cfg.Log, errors.New(s.saved.Loss), textUnreadable)
+		failure.Note(s.cfg.Log, errors.New(s.saved.Loss), textUnreadableService)
 		s.saved.Loss = ""
 		s.cfg.Store.Keep(s.saved.record())
 	}
@@ -44,7 +44,7 @@ func (s *Services) save() error { return s.cfg.Store.Update([]store.Save{s.saved
 // PROXY protocol. That includes those from before an export had the option, which a daemon would resume after a crash in the middle of the
 // change.
 func (all savedServices) record() store.Save {
-	all.Forwarded = slices.DeleteFunc(slices.Clone(all.Forwarded), func(p hostnet.Port) bool {
+	all.Forwarded = slices.DeleteFunc(slices.Clone(all.Forwarded), func(p hostnet.HostPort) bool {
 		return p.ProxyProtocol || slices.ContainsFunc(all.List, func(one api.PortService) bool { return one.ProxyProtocol && listensAt(one, p) })
 	})
 	if len(all.List)+len(all.Forwarded) == 0 {
@@ -55,7 +55,7 @@ func (all savedServices) record() store.Save {
 }
 
 // listensAt reports whether a forwarded port is one of an export's.
-func listensAt(export api.PortService, p hostnet.Port) bool {
+func listensAt(export api.PortService, p hostnet.HostPort) bool {
 	if export.Proto != p.Proto || export.Port != p.At.Port() {
 		return false
 	}

@@ -24,21 +24,21 @@ func export(t *testing.T, text string, proxied bool) api.PortService {
 	return api.PortService{ServiceID: id, Targets: []string{"web:80"}, ProxyProtocol: proxied}
 }
 
-func forwardedAt(at string, proxied bool) hostnet.Port {
+func forwardedAt(at string, proxied bool) hostnet.HostPort {
 	targets := []netip.AddrPort{netip.MustParseAddrPort("10.32.0.5:80")}
-	return hostnet.Port{Proto: "tcp", At: netip.MustParseAddrPort(at), Targets: targets, ProxyProtocol: proxied}
+	return hostnet.HostPort{Proto: "tcp", At: netip.MustParseAddrPort(at), Targets: targets, ProxyProtocol: proxied}
 }
 
 // savedWith returns the configuration of Services that have saved a state.
-func savedWith(t *testing.T, state savedServices) Config {
+func savedWith(t *testing.T, state savedServices) ServicesConfig {
 	t.Helper()
 	st, err := store.Open(filepath.Join(t.TempDir(), "weave.db"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { st.Close() })
-	cfg := Config{Store: st, Host: &fakeHost{}, Log: slog.New(slog.DiscardHandler)}
-	s := New(cfg)
+	cfg := ServicesConfig{Store: st, Host: &fakeHost{}, Log: slog.New(slog.DiscardHandler)}
+	s := NewServices(cfg)
 	s.saved = state
 	if err := s.save(); err != nil {
 		t.Fatal(err)
@@ -47,9 +47,9 @@ func savedWith(t *testing.T, state savedServices) Config {
 }
 
 // restored returns the services after a restart, each with its targets and ProxyProtocol, and the ports to resume.
-func restored(t *testing.T, cfg Config) (text string) {
+func restored(t *testing.T, cfg ServicesConfig) (text string) {
 	t.Helper()
-	s := New(cfg)
+	s := NewServices(cfg)
 	if err := s.Restore(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +66,7 @@ func restored(t *testing.T, cfg Config) (text string) {
 func TestProxiedExportsAreNotResumed(t *testing.T) {
 	cfg := savedWith(t, savedServices{
 		List: []api.PortService{export(t, "81", true), export(t, "80", false), export(t, "82", true), export(t, "192.0.2.1:83", true)},
-		Forwarded: []hostnet.Port{
+		Forwarded: []hostnet.HostPort{
 			forwardedAt("0.0.0.0:80", false), forwardedAt("0.0.0.0:81", true),
 			forwardedAt("0.0.0.0:82", false), forwardedAt("[::]:82", false), forwardedAt("192.0.2.1:83", false),
 		},
@@ -92,7 +92,7 @@ func TestDamagedRecordOfServices(t *testing.T) {
 			var log strings.Builder
 			cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
 			got := restored(t, cfg)
-			if reported := strings.Contains(log.String(), textUnreadable); got != want || reported != (start == 0) {
+			if reported := strings.Contains(log.String(), textUnreadableService); got != want || reported != (start == 0) {
 				t.Errorf("start %d with %s: got %q, want %q; log: %s", start, record, got, want, &log)
 			}
 		}

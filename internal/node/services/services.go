@@ -32,12 +32,12 @@ const (
 	serviceOwner = names.ServiceOwner
 	// serviceInterval is how often targets are resolved and probed.
 	serviceInterval = 3 * time.Second
-	// textUnreadable is the failure of a damaged record. The next change of the services ends it.
-	textUnreadable = "cannot read this host's saved services; export or import them again, or restart weave to do without them"
+	// textUnreadableService is the failure of a damaged record. The next change of the services ends it.
+	textUnreadableService = "cannot read this host's saved services; export or import them again, or restart weave to do without them"
 )
 
-// Config holds the settings and dependencies of Services.
-type Config struct {
+// ServicesConfig holds the settings and dependencies of Services.
+type ServicesConfig struct {
 	Port        int // weave's own
 	Domain      dns.Domain
 	MixFamilies bool // a port may have targets of the other IP version
@@ -46,7 +46,7 @@ type Config struct {
 	Stack    hostnet.Stack
 	Host     Memberships
 	Locator  *expose.Locator
-	Names    *names.Loop // nil if names are not served
+	Names    *names.Server // nil if names are not served
 	Networks func() networks.List
 	// AddressesOf returns the addresses of the container of this host that has a name or an ID as its own.
 	AddressesOf func(ctx context.Context, text string) []netip.Addr
@@ -68,15 +68,15 @@ type Memberships interface {
 // Services forwards ports of the host to containers (exports), and ports of its exposed addresses to outside targets (imports). Changes and
 // health checks run one at a time.
 type Services struct {
-	cfg   *Config
+	cfg   *ServicesConfig
 	kick  chan struct{} // signals that the exposed addresses have changed
 	shown atomic.Pointer[[]api.ServiceTarget]
 
 	mu       sync.Mutex
 	saved    savedServices
-	previous []hostnet.Port // of the previous run
-	named    []namedAddress // registered names
-	unsure   bool           // the last change of the forwarded ports has failed, possibly midway
+	previous []hostnet.HostPort // of the previous run
+	named    []namedAddress     // registered names
+	unsure   bool               // the last change of the forwarded ports has failed, possibly midway
 	health
 }
 
@@ -85,8 +85,8 @@ type namedAddress struct {
 	addr netip.Addr
 }
 
-// New returns Services without any. Restore loads the saved ones.
-func New(cfg Config) *Services {
+// NewServices returns Services without any. Restore loads the saved ones.
+func NewServices(cfg ServicesConfig) *Services {
 	return &Services{cfg: &cfg, kick: make(chan struct{}, 1), health: newHealth(&cfg)}
 }
 
@@ -368,7 +368,7 @@ func (s *Services) checkNew(ctx context.Context, list []api.PortService, one api
 		return s.cfg.Names.Check([]string{id.Name})
 	case !id.Import && int(id.Port) == s.cfg.Port:
 		return api.Invalid(fmt.Sprintf("port %d is used by weave itself", id.Port))
-	case !id.Import && !slices.ContainsFunc(s.saved.Forwarded, func(f hostnet.Port) bool { return f.Proto == id.Proto && f.At.Port() == id.Port }):
+	case !id.Import && !slices.ContainsFunc(s.saved.Forwarded, func(f hostnet.HostPort) bool { return f.Proto == id.Proto && f.At.Port() == id.Port }):
 		return checkPortFree(ctx, id)
 	}
 	return nil
@@ -394,7 +394,7 @@ func (s *Services) change(ctx context.Context, list []api.PortService, added ...
 		warnings = append(warnings, more...)
 	}
 	if err == nil {
-		failure.Note(s.cfg.Log, nil, textUnreadable)
+		failure.Note(s.cfg.Log, nil, textUnreadableService)
 		return warnings, nil
 	}
 	s.saved.List = before
@@ -452,7 +452,7 @@ func (s *Services) reconcile(ctx context.Context, sc scope) error {
 	}
 	states := s.survey(ctx, s.saved.List, sc)
 	room := 2 * len(s.saved.List) // two families
-	shown, forwarded, named := make([]api.ServiceTarget, 0, room), make([]hostnet.Port, 0, room), make([]namedAddress, 0, room)
+	shown, forwarded, named := make([]api.ServiceTarget, 0, room), make([]hostnet.HostPort, 0, room), make([]namedAddress, 0, room)
 	exposed := s.cfg.Host.View().Default.Addresses
 	for i, service := range s.saved.List {
 		cross := s.cfg.MixFamilies || service.ProxyProtocol // such a port is always relayed
@@ -460,7 +460,7 @@ func (s *Services) reconcile(ctx context.Context, sc scope) error {
 		ports, names := forwardingsOf(service, usable(states[i]), exposed, cross)
 		for _, f := range ports {
 			implied6 := !service.Addr.IsValid() && f.At.Addr() == netip.IPv6Unspecified() // the host's firewall decides, as for Docker's ports
-			forwarded = append(forwarded, hostnet.Port{Forwarding: f, ProxyProtocol: service.ProxyProtocol, Relayed: implied6})
+			forwarded = append(forwarded, hostnet.HostPort{Forwarding: f, ProxyProtocol: service.ProxyProtocol, Relayed: implied6})
 		}
 		named = append(named, names...)
 	}
@@ -484,7 +484,7 @@ func (s *Services) reconcile(ctx context.Context, sc scope) error {
 	return errors.Join(err, s.setNames(ctx, named))
 }
 
-func sameForwarding(a, b hostnet.Port) bool {
+func sameForwarding(a, b hostnet.HostPort) bool {
 	return a.Proto == b.Proto && a.At == b.At && a.ProxyProtocol == b.ProxyProtocol && a.Relayed == b.Relayed && slices.Equal(a.Targets, b.Targets)
 }
 

@@ -70,7 +70,7 @@ func TestForwardingsOf(t *testing.T) {
 
 // A healthy target is down after two failures, not one, and up again after one success.
 func TestHealth(t *testing.T) {
-	h := newHealth(&Config{Stack: &hostnet.Kernel{}})
+	h := newHealth(&ServicesConfig{Stack: &hostnet.KernelStack{}})
 	at := destination{at: netip.MustParseAddrPort("127.0.0.1:1")} // refused at once
 	h.probe(t.Context(), map[destination]bool{at: true})
 	if h.stateOf(at) != stateDown {
@@ -95,7 +95,7 @@ func TestSurveyScope(t *testing.T) {
 		return api.PortService{Proto: "tcp", Name: name, Targets: []string{target}}
 	}
 	list := []api.PortService{service("a", "127.0.0.1:1"), service("b", "127.0.0.2:1")}
-	h := newHealth(&Config{Stack: &hostnet.Kernel{}})
+	h := newHealth(&ServicesConfig{Stack: &hostnet.KernelStack{}})
 	for _, step := range []struct {
 		sc   scope
 		want [2]int // tries after the first; each fails
@@ -139,7 +139,7 @@ func TestPublishedTargetRecovers(t *testing.T) {
 	defer l.Close()
 	at := l.Addr().String()
 	list := []api.PortService{{Proto: "tcp", Import: true, Targets: []string{at}, Published: true}}
-	h := newHealth(&Config{Stack: &hostnet.Kernel{}})
+	h := newHealth(&ServicesConfig{Stack: &hostnet.KernelStack{}})
 	h.failed[destinationOf(list[0], netip.MustParseAddrPort(at))] = failuresToDown
 	for _, want := range []string{stateDown, stateUp} {
 		h.barred = map[string]bool{at: want == stateDown}

@@ -54,7 +54,7 @@ func destinationOf(s api.PortService, at netip.AddrPort) destination {
 
 // health holds the addresses and probe results of targets. Services.mu guards it.
 type health struct {
-	cfg    *Config
+	cfg    *ServicesConfig
 	failed map[destination]int // consecutive failures; absent if never probed
 	hosts  map[string]hostLookup
 	found  map[targetText][]netip.AddrPort // addresses from the last survey
@@ -85,7 +85,7 @@ type hostLookup struct {
 	until time.Time
 }
 
-func newHealth(cfg *Config) health {
+func newHealth(cfg *ServicesConfig) health {
 	return health{cfg: cfg, failed: map[destination]int{}, hosts: map[string]hostLookup{}}
 }
 

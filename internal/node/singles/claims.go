@@ -28,27 +28,29 @@ const (
 	unwatchedClaim = time.Minute
 )
 
-// Config holds the dependencies of Claims.
-type Config struct {
-	Loop      *Loop       // nil if names are not served; nothing is claimed then
-	Names     *names.Loop // likewise
+// ClaimsConfig holds the dependencies of Claims.
+type ClaimsConfig struct {
+	Loop      *Singles      // nil if names are not served; nothing is claimed then
+	Names     *names.Server // likewise
 	Records   *records.Records
-	Residents *residents.Table
+	Residents *residents.Residents
 	Ports     *ports.Ports
 	Networks  *ports.Networks
-	Engines   engines.Set
+	Engines   engines.Engines
 	Projects  func() map[string]bool // those of Compose that have containers on any host
 	Log       *slog.Logger
 }
 
 // Claims makes and ends the claims of this host's containers.
 type Claims struct {
-	Config
+	ClaimsConfig
 	due chan struct{} // wakes Reap
 }
 
 // NewClaims returns the Claims of a host.
-func NewClaims(cfg Config) *Claims { return &Claims{Config: cfg, due: make(chan struct{}, 1)} }
+func NewClaims(cfg ClaimsConfig) *Claims {
+	return &Claims{ClaimsConfig: cfg, due: make(chan struct{}, 1)}
+}
 
 // Claim claims the service of a container that gets an interface in a segment. It fails if the container is a copy, unless it is too late
 // to refuse it. release takes the claim back if it is new in that segment.

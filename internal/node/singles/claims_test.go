@@ -29,11 +29,11 @@ func beside(t *testing.T) *Claims {
 	for host, value := range other.Step(time.Now().Add(-time.Hour), single.Want{Claim: db}).Save {
 		b.Store.Keep(store.Save{Key: singlePrefix + host.String(), Value: value})
 	}
-	loop := Open(b.Store, nodetest.Mesh(), nodetest.Quiet)
+	loop := OpenSingles(b.Store, nodetest.Mesh(), nodetest.Quiet)
 	nodetest.Run(t, loop.Run)
 	served := b.Names(t)
 	served.Announce(t.Context())
-	return NewClaims(Config{Loop: loop, Names: served, Records: b.Records, Ports: b.Ports, Networks: b.Networks, Log: nodetest.Quiet})
+	return NewClaims(ClaimsConfig{Loop: loop, Names: served, Records: b.Records, Ports: b.Ports, Networks: b.Networks, Log: nodetest.Quiet})
 }
 
 // A copy is refused unless it is too late for that.

@@ -18,21 +18,21 @@ import (
 // singlePrefix begins the keys of claims in the state file. The name of their host follows it.
 const singlePrefix = "dns/single/"
 
-// Loop owns the single.Core, which knows the hosts of the services that run only once.
-type Loop struct {
+// Singles owns the single.Core, which knows the hosts of the services that run only once.
+type Singles struct {
 	*coreloop.Loop[single.Input, single.View, single.Reply]
 	core     *single.Core
-	mesh     *mesh.Loop
+	mesh     *mesh.Mesh
 	reported map[peer.Name]uint64
 	gone     []peer.Name
 	changed  chan struct{} // has a value after a new view
 	onChange []func()
 }
 
-// Open loads the saved claims.
-func Open(st *store.Store, m *mesh.Loop, log *slog.Logger) *Loop {
+// OpenSingles loads the saved claims.
+func OpenSingles(st *store.Store, m *mesh.Mesh, log *slog.Logger) *Singles {
 	self := m.View.Load().Self
-	s := &Loop{mesh: m, changed: make(chan struct{}, 1), core: single.New(single.Config{
+	s := &Singles{mesh: m, changed: make(chan struct{}, 1), core: single.New(single.Config{
 		Name: self.Name, Nickname: self.Nickname, Incarnation: self.Incarnation, Rand: coreloop.NewRand(), Ephemeral: self.Ephemeral > 0,
 	})}
 	for _, saved := range st.List(singlePrefix) {
@@ -49,7 +49,7 @@ func Open(st *store.Store, m *mesh.Loop, log *slog.Logger) *Loop {
 	return s
 }
 
-func (s *Loop) step(now time.Time, in single.Input) (out coreloop.Effects[single.View, single.Reply]) {
+func (s *Singles) step(now time.Time, in single.Input) (out coreloop.Effects[single.View, single.Reply]) {
 	fx := s.core.Step(now, in)
 	out.Publish = fx.Publish
 	out.Send = fx.Send
@@ -69,10 +69,10 @@ func (s *Loop) step(now time.Time, in single.Input) (out coreloop.Effects[single
 }
 
 // OnChange subscribes to new views. f must not block. OnChange must be called before Run.
-func (s *Loop) OnChange(f func()) { s.onChange = append(s.onChange, f) }
+func (s *Singles) OnChange(f func()) { s.onChange = append(s.onChange, f) }
 
 // look returns inputs for changes of the mesh's view.
-func (s *Loop) look() (all []single.Input) {
+func (s *Singles) look() (all []single.Input) {
 	v := s.mesh.View.Load()
 	if now := v.Incarnations(); !maps.Equal(now, s.reported) {
 		s.reported = now
@@ -85,8 +85,8 @@ func (s *Loop) look() (all []single.Input) {
 	return all
 }
 
-// Claims returns the latest view. That of a nil Loop is empty.
-func (s *Loop) Claims() *single.View {
+// Claims returns the latest view. That of a nil Singles is empty.
+func (s *Singles) Claims() *single.View {
 	if s == nil {
 		return &single.View{}
 	}

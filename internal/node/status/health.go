@@ -28,14 +28,14 @@ var (
 	descProblems   = prometheus.NewDesc("weave_problems", "Problems of this host, as weave status lists them.", []string{"kind"}, nil)
 )
 
-// Health is the Prometheus collector of what dashboards and alerts ask first. The number of its series does not grow with the network.
-type Health Describe
+// HealthMetrics is the Prometheus collector of what dashboards and alerts ask first. The number of its series does not grow with the network.
+type HealthMetrics Describe
 
 // gauge reports one value.
 type gauge func(d *prometheus.Desc, value float64, labels ...string)
 
 // Describe implements prometheus.Collector.
-func (Health) Describe(ch chan<- *prometheus.Desc) {
+func (HealthMetrics) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		descBuild, descPeers, descFailing, descContainers, descClients, descPaths, descRTT, descLoss, descDiskFault, descEngine, descDuplicates,
 		descProblems,
@@ -45,7 +45,7 @@ func (Health) Describe(ch chan<- *prometheus.Desc) {
 }
 
 // Collect implements prometheus.Collector.
-func (describe Health) Collect(ch chan<- prometheus.Metric) {
+func (describe HealthMetrics) Collect(ch chan<- prometheus.Metric) {
 	set := func(d *prometheus.Desc, value float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
 	}

@@ -11,8 +11,8 @@ import (
 // Describe returns the host's description.
 type Describe func(context.Context, api.Scope) *api.Description
 
-// Operations returns the operations that show this host's status. They wait for none of the daemon's loops.
-func Operations(describe Describe) []api.Handler {
+// StatusOperations returns the operations that show this host's status. They wait for none of the daemon's loops.
+func StatusOperations(describe Describe) []api.Handler {
 	report := func(ctx context.Context) (api.Report, error) {
 		return describe(ctx, api.WithTopology|api.WithCatalogue).Report(), nil
 	}

@@ -46,8 +46,8 @@ const (
 
 var errOwnerAway = errors.New("the host that owns it is not reachable")
 
-// Catalogue is the list of networks that all hosts agree on.
-type Catalogue interface {
+// NetworkList is the list of networks that all hosts agree on.
+type NetworkList interface {
 	List() networks.List
 	// Watch returns a channel that is signalled when List changes.
 	Watch() (changed <-chan struct{}, stop func())
@@ -125,7 +125,7 @@ func (s *Subnets) LacksLow(n networks.Network) bool {
 
 // Stock acquires the addresses with which this host can start containers in the catalogue's networks alone. It runs until ctx ends, and
 // must be called only once.
-func (s *Subnets) Stock(ctx context.Context, c Catalogue) error {
+func (s *Subnets) Stock(ctx context.Context, c NetworkList) error {
 	changed, stop := c.Watch()
 	defer stop()
 	next := time.NewTimer(stockInterval)

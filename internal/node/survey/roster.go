@@ -11,7 +11,7 @@ import (
 	"weave.example/weave/peer"
 )
 
-// announcedTimeout bounds the wait for Host.Announced.
+// announcedTimeout bounds the wait for SurveyConfig.Announced.
 const announcedTimeout = time.Second
 
 // roster holds what is known of the reachable hosts and of the absent ones.
@@ -29,7 +29,7 @@ type entry struct {
 	// These fields describe an absence.
 	since      time.Time
 	containers []api.Interface
-	member     bool // it has been one of Host.Members, so it is listed only until it is removed from them
+	member     bool // it has been one of SurveyConfig.Members, so it is listed only until it is removed from them
 }
 
 // Run notes the loss of hosts until ctx ends.

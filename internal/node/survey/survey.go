@@ -22,8 +22,8 @@ const (
 	patience       = 3 * time.Second // for a host's first answer
 )
 
-// Host holds the dependencies of a Survey.
-type Host struct {
+// SurveyConfig holds the dependencies of a Survey.
+type SurveyConfig struct {
 	Calls *calls.Calls
 	View  func() *peer.View
 	// Describe returns this host's description without rates. The caller may change it.
@@ -40,7 +40,7 @@ type Host struct {
 
 // Survey describes the whole network, and this host to others.
 type Survey struct {
-	Host
+	SurveyConfig
 	changes signals // of this host's description
 	views   signals // of the mesh's view
 	asking  chan struct{}
@@ -50,9 +50,9 @@ type Survey struct {
 	board *board // nil while nobody watches
 }
 
-// New returns the survey of a host and registers its method.
-func New(host Host) *Survey {
-	s := &Survey{Host: host, asking: make(chan struct{}, maxAsking), roster: roster{hosts: map[peer.Name]*entry{}}}
+// NewSurvey returns the survey of a host and registers its method.
+func NewSurvey(host SurveyConfig) *Survey {
+	s := &Survey{SurveyConfig: host, asking: make(chan struct{}, maxAsking), roster: roster{hosts: map[peer.Name]*entry{}}}
 	host.Calls.Handle(method, s.describe)
 	return s
 }

@@ -23,10 +23,10 @@ import (
 // A Finder finds containers and namespaces.
 type Finder struct {
 	Self      string // the peer's name
-	Engines   engines.Set
+	Engines   engines.Engines
 	Records   *records.Records
 	Ports     *ports.Ports
-	Names     *names.Loop // nil if names are not served
+	Names     *names.Server // nil if names are not served
 	Directory func() *directory.Directory
 	Alive     func(owner string) bool                                                  // see naming.Registrar
 	OwnerOf   func(ctx context.Context, t runtime.Target, want string) (string, error) // see attach.Releaser

@@ -71,7 +71,7 @@ func TestTargetIsAskedForOnce(t *testing.T) {
 		client := &emptyEngine{}
 		e, events := nodetest.Podman(t, client)
 		events <- runtime.Event{Change: runtime.Watching}
-		f := &Finder{Records: b.Records, Ports: b.Ports, Engines: engines.Set{e}}
+		f := &Finder{Records: b.Records, Ports: b.Ports, Engines: engines.Engines{e}}
 		for want := 1; want <= 2; want++ {
 			for range 3 {
 				f.AddressesOf(t.Context(), "web")

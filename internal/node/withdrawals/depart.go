@@ -16,7 +16,7 @@ import (
 const stoppedInterval = 100 * time.Millisecond
 
 // AwaitStopped waits up to limit until no container of an engine is attached. Nothing stops plain namespaces, so they do not count.
-func (l *List) AwaitStopped(ctx context.Context, limit time.Duration) {
+func (l *Withdrawals) AwaitStopped(ctx context.Context, limit time.Duration) {
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	wait.Until(limited, stoppedInterval, func() bool {
@@ -27,7 +27,7 @@ func (l *List) AwaitStopped(ctx context.Context, limit time.Duration) {
 
 // Depart removes all interfaces with their names, and then frees their addresses. Nothing may attach containers any more. The next
 // daemon treats those that still run as it would after a reset.
-func (l *List) Depart(ctx context.Context) error {
+func (l *Withdrawals) Depart(ctx context.Context) error {
 	for _, p := range l.Ports.All() {
 		if err := ctx.Err(); err != nil {
 			return fmt.Errorf("remove the containers' interfaces: %w", err)

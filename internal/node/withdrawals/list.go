@@ -24,33 +24,33 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-// Config holds the dependencies of a List.
-type Config struct {
+// WithdrawalsConfig holds the dependencies of Withdrawals.
+type WithdrawalsConfig struct {
 	Cfg       config.Config
 	Store     *store.Store
 	Records   *records.Records
 	Ports     *ports.Ports
 	Networks  *ports.Networks
-	Engines   engines.Set
-	Addresses *allocator.Loop  // nil if addresses are not allocated
-	Subnets   *subnets.Subnets // likewise
-	Names     *names.Loop      // nil if names are not served
+	Engines   engines.Engines
+	Addresses *allocator.Allocator // nil if addresses are not allocated
+	Subnets   *subnets.Subnets     // likewise
+	Names     *names.Server        // nil if names are not served
 	Ways      *attach.Ways
 	Releaser  *attach.Releaser
 	Directory func() *directory.Directory
 	Log       *slog.Logger
 }
 
-// A List holds the withdrawals of this boot.
-type List struct {
-	Config
+// Withdrawals holds the withdrawals of this boot.
+type Withdrawals struct {
+	WithdrawalsConfig
 	byKey        sync.Map // of *withdrawal
 	portsChanged chan struct{}
 }
 
-// Open loads the withdrawals, with those of the last reset.
-func Open(cfg Config) *List {
-	l := &List{Config: cfg, portsChanged: make(chan struct{}, 1)}
+// OpenWithdrawals loads the withdrawals, with those of the last reset.
+func OpenWithdrawals(cfg WithdrawalsConfig) *Withdrawals {
+	l := &Withdrawals{WithdrawalsConfig: cfg, portsChanged: make(chan struct{}, 1)}
 	l.load()
 	l.readResetNote()
 	l.Ways.OnAttach(func(t runtime.Target, segment uint16) { l.End(t, segment) })
@@ -84,7 +84,7 @@ func (w *withdrawal) key() string {
 }
 
 // load reads the withdrawals of this boot.
-func (l *List) load() {
+func (l *Withdrawals) load() {
 	store.Load(l.Store, withdrawnPrefix, func(_ string, w withdrawal) bool {
 		if w.Boot != ports.BootID() {
 			return false
@@ -95,7 +95,7 @@ func (l *List) load() {
 }
 
 // matching returns the withdrawals that match.
-func (l *List) matching(match func(*withdrawal) bool) (list []*withdrawal) {
+func (l *Withdrawals) matching(match func(*withdrawal) bool) (list []*withdrawal) {
 	for _, value := range l.byKey.Range {
 		if w := value.(*withdrawal); match(w) {
 			list = append(list, w)
@@ -105,7 +105,7 @@ func (l *List) matching(match func(*withdrawal) bool) (list []*withdrawal) {
 }
 
 // end deletes the withdrawals that match.
-func (l *List) end(match func(*withdrawal) bool) {
+func (l *Withdrawals) end(match func(*withdrawal) bool) {
 	for _, w := range l.matching(match) {
 		if l.byKey.CompareAndDelete(w.key(), w) {
 			l.Store.Keep(store.Save{Key: w.key()})
@@ -114,7 +114,7 @@ func (l *List) end(match func(*withdrawal) bool) {
 }
 
 // lasts reports whether the namespace of a withdrawal still exists.
-func (l *List) lasts(w *withdrawal) bool {
+func (l *Withdrawals) lasts(w *withdrawal) bool {
 	if w.Port.Starting() && w.Port.Unplaced() {
 		return time.Since(w.Since) < revealTimeout
 	}
@@ -126,7 +126,7 @@ func (l *List) lasts(w *withdrawal) bool {
 }
 
 // KeptOff reports whether only Renew or the user may attach a namespace to the default network.
-func (l *List) KeptOff(t runtime.Target) bool {
+func (l *Withdrawals) KeptOff(t runtime.Target) bool {
 	return slices.ContainsFunc(l.matching(l.ofNamespace(t, 0)), func(w *withdrawal) bool { return !w.Reset || w.Port.Endpoint.ID != "" })
 }
 
@@ -136,17 +136,17 @@ func ofEndpoint(id string) func(*withdrawal) bool {
 }
 
 // ofNamespace matches the withdrawal of a namespace from a segment.
-func (l *List) ofNamespace(t runtime.Target, segment uint16) func(*withdrawal) bool {
+func (l *Withdrawals) ofNamespace(t runtime.Target, segment uint16) func(*withdrawal) bool {
 	return func(w *withdrawal) bool { return w.Port.Target.ID == t.ID && w.Port.Segment == segment && l.lasts(w) }
 }
 
 // Withdrawn reports whether weave has taken the interface of an endpoint, and shows that as a problem.
-func (l *List) Withdrawn(endpoint string) bool {
+func (l *Withdrawals) Withdrawn(endpoint string) bool {
 	return len(l.matching(ofEndpoint(endpoint))) > 0
 }
 
 // Known returns the IDs of the engines' containers that have been in a network, whether or not they run.
-func (l *List) Known() []string {
+func (l *Withdrawals) Known() []string {
 	ids := l.Records.IDs()
 	for _, w := range l.matching(func(w *withdrawal) bool { return runtime.IsEngineID(w.Port.OwnerID()) }) {
 		ids = append(ids, w.Port.OwnerID())
@@ -155,7 +155,7 @@ func (l *List) Known() []string {
 }
 
 // Of returns the record with which a withdrawn namespace was in a segment.
-func (l *List) Of(t runtime.Target, segment uint16) (_ records.Record, withdrawn bool) {
+func (l *Withdrawals) Of(t runtime.Target, segment uint16) (_ records.Record, withdrawn bool) {
 	for _, w := range l.matching(l.ofNamespace(t, segment)) {
 		return w.Record, true
 	}
@@ -163,15 +163,15 @@ func (l *List) Of(t runtime.Target, segment uint16) (_ records.Record, withdrawn
 }
 
 // End ends the withdrawal of a namespace from a segment, if there is one.
-func (l *List) End(t runtime.Target, segment uint16) { l.end(l.ofNamespace(t, segment)) }
+func (l *Withdrawals) End(t runtime.Target, segment uint16) { l.end(l.ofNamespace(t, segment)) }
 
 // Rejoined ends the withdrawal of a container that its engine has connected to a network again after a reset.
-func (l *List) Rejoined(id, network string) {
+func (l *Withdrawals) Rejoined(id, network string) {
 	l.end(func(w *withdrawal) bool { return w.Port.ID == id && w.Network == network && w.Reset })
 }
 
 // Review completes the withdrawals of containers that have become known, and ends those of namespaces that have gone.
-func (l *List) Review(ctx context.Context) {
+func (l *Withdrawals) Review(ctx context.Context) {
 	l.identifyWithdrawn(ctx)
 	l.end(func(w *withdrawal) bool { return !l.lasts(w) })
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // Problems describes the withdrawals.
-func (l *List) Problems() (texts []string) {
+func (l *Withdrawals) Problems() (texts []string) {
 	for _, w := range l.matching(l.lasts) {
 		texts = append(texts, fmt.Sprintf("the container %s is cut off from the network %s, because %s; %s", w.Record.Name, w.Network, w.Reason, l.remedy(w)))
 	}
@@ -24,7 +24,7 @@ func (l *List) Problems() (texts []string) {
 }
 
 // remedy tells the user how to end a withdrawal.
-func (l *List) remedy(w *withdrawal) string {
+func (l *Withdrawals) remedy(w *withdrawal) string {
 	r := w.Record
 	e := w.Port.Endpoint
 	r.Engine = engineFor(r, e)
@@ -58,7 +58,7 @@ func replaceFixed(name string) string {
 }
 
 // addressTaken reports whether an interface on any host has an address of a withdrawal.
-func (l *List) addressTaken(w *withdrawal) bool {
+func (l *Withdrawals) addressTaken(w *withdrawal) bool {
 	had := ports.Addrs(w.Port.Addresses)
 	for _, entry := range l.Directory().Entries {
 		for _, i := range entry.Interfaces {
@@ -71,7 +71,7 @@ func (l *List) addressTaken(w *withdrawal) bool {
 }
 
 // hasNetwork reports whether containers can still start in the engine's network of a withdrawn endpoint.
-func (l *List) hasNetwork(w *withdrawal) bool {
+func (l *Withdrawals) hasNetwork(w *withdrawal) bool {
 	all := l.Networks.List()
 	subnet := l.Cfg.Addresses.DefaultSubnet
 	if n := all.Find(w.Network); n != nil {
@@ -85,7 +85,7 @@ func (l *List) hasNetwork(w *withdrawal) bool {
 }
 
 // StopCommand returns the command with which a user takes an interface off its network.
-func (l *List) StopCommand(i api.Interface) string {
+func (l *Withdrawals) StopCommand(i api.Interface) string {
 	r, _ := l.Records.Get(i.ID)
 	p, _ := l.Ports.Endpoint(i.ID)
 	for _, p = range l.Ports.Of(i.ID) {

@@ -25,7 +25,7 @@ const (
 )
 
 // NoteReset records the interfaces that a reset is about to remove.
-func (l *List) NoteReset(ctx context.Context) {
+func (l *Withdrawals) NoteReset(ctx context.Context) {
 	list := l.matching(l.lasts)
 	for _, p := range l.Ports.All() {
 		list = append(list, l.withdrawalOf(ctx, p, resetReason))
@@ -42,7 +42,7 @@ func NoteOfflineReset(stateFile, runDir string) {
 		return
 	}
 	defer st.Close()
-	l := &List{Store: st, Records: records.Open(st)}
+	l := &Withdrawals{Store: st, Records: records.OpenRecords(st)}
 	l.load()
 	list := l.matching(func(*withdrawal) bool { return true })
 	for _, p := range ports.SavedPorts(st, ports.BootID()) {
@@ -69,7 +69,7 @@ func writeResetNote(runDir string, list []*withdrawal) error {
 
 // readResetNote takes over the withdrawals of the last reset. Containers whose addresses weave chooses get their records back, so that they
 // are attached again as soon as their engine lists or restarts them.
-func (l *List) readResetNote() {
+func (l *Withdrawals) readResetNote() {
 	path := filepath.Join(l.Cfg.Paths.Run, resetNote)
 	var list []*withdrawal
 	if text, err := os.ReadFile(path); err != nil || json.Unmarshal(text, &list) != nil {

@@ -19,7 +19,7 @@ const (
 )
 
 // AwaitOwners waits until the ports of starting containers have their owners, for a few seconds at most.
-func (l *List) AwaitOwners(ctx context.Context) {
+func (l *Withdrawals) AwaitOwners(ctx context.Context) {
 	engine := l.Engines.Leasing()
 	if engine == nil {
 		return
@@ -33,7 +33,7 @@ func (l *List) AwaitOwners(ctx context.Context) {
 }
 
 // awaitIdentified returns the withdrawals that match. It waits for the containers of recent ones to become known.
-func (l *List) awaitIdentified(ctx context.Context, match func(*withdrawal) bool) []*withdrawal {
+func (l *Withdrawals) awaitIdentified(ctx context.Context, match func(*withdrawal) bool) []*withdrawal {
 	awaited := func(w *withdrawal) bool { return match(w) && w.Port.Starting() && time.Since(w.Since) < ownerTimeout }
 	for len(l.matching(awaited)) > 0 && wait.Sleep(ctx, ownerPoll) {
 		l.identifyWithdrawn(ctx)
@@ -42,7 +42,7 @@ func (l *List) awaitIdentified(ctx context.Context, match func(*withdrawal) bool
 }
 
 // identifyWithdrawn asks the engine for the containers that were still starting when their ports were withdrawn.
-func (l *List) identifyWithdrawn(ctx context.Context) {
+func (l *Withdrawals) identifyWithdrawn(ctx context.Context) {
 	engine := l.Engines.Leasing()
 	unknown := l.matching(func(w *withdrawal) bool { return w.Port.Starting() })
 	if engine == nil || len(unknown) == 0 {
@@ -61,7 +61,7 @@ func (l *List) identifyWithdrawn(ctx context.Context) {
 }
 
 // assignWithdrawal completes a withdrawal with its running container. Its key stays.
-func (l *List) assignWithdrawal(was *withdrawal, c runtime.Container, e runtime.Endpoint) {
+func (l *Withdrawals) assignWithdrawal(was *withdrawal, c runtime.Container, e runtime.Endpoint) {
 	t, err := l.Ports.ResolvePID(c.PID)
 	if err != nil { // it has stopped
 		return

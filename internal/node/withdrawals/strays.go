@@ -15,7 +15,7 @@ import (
 const followRetry = 2 * time.Second
 
 // Run calls FollowNetworks after each change of the networks or the ports, until ctx ends.
-func (l *List) Run(ctx context.Context, networksChanged <-chan struct{}) error {
+func (l *Withdrawals) Run(ctx context.Context, networksChanged <-chan struct{}) error {
 	var retry <-chan time.Time
 	for {
 		select {
@@ -38,7 +38,7 @@ func (l *List) Run(ctx context.Context, networksChanged <-chan struct{}) error {
 
 // FollowNetworks moves the interfaces of renumbered networks to their new segments, because another network has the old number. It
 // withdraws an interface that it cannot move.
-func (l *List) FollowNetworks(ctx context.Context) (err error) {
+func (l *Withdrawals) FollowNetworks(ctx context.Context) (err error) {
 	if len(l.Networks.Strays()) == 0 {
 		return nil
 	}
@@ -53,7 +53,7 @@ func (l *List) FollowNetworks(ctx context.Context) (err error) {
 	return err
 }
 
-func (l *List) transfer(ctx context.Context, endpoint string, segment uint16) error {
+func (l *Withdrawals) transfer(ctx context.Context, endpoint string, segment uint16) error {
 	was, _ := l.Ports.Endpoint(endpoint)
 	failure := l.Ports.Transfer(ctx, endpoint, segment)
 	now, wired := l.Ports.Endpoint(endpoint)

@@ -18,8 +18,8 @@ func TestFollowNetworks(t *testing.T) {
 	for _, refusal := range []error{nil, errors.New("the kernel refuses")} {
 		address := netip.MustParsePrefix("10.9.2.5/24")
 		b := nodetest.NewBase(t, networks.Network{ID: "older", Name: "mail", Segment: 7}, networks.Network{ID: "younger", Name: "home", Segment: 8})
-		parts := attach.Parts{Records: b.Records, Ports: b.Ports, Networks: b.Networks, Log: nodetest.Quiet}
-		l := Open(Config{
+		parts := attach.Deps{Records: b.Records, Ports: b.Ports, Networks: b.Networks, Log: nodetest.Quiet}
+		l := OpenWithdrawals(WithdrawalsConfig{
 			Store: b.Store, Records: b.Records, Ports: b.Ports, Networks: b.Networks, Ways: attach.NewWays(parts, nil),
 			Releaser: attach.OpenReleaser(parts), Log: nodetest.Quiet,
 		})

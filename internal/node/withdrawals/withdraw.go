@@ -24,7 +24,7 @@ import (
 const holdTimeout = 250 * time.Millisecond
 
 // holdBriefly is Hold for a host that is joining. It gives up, because the holder may wait for an address that comes only after the join.
-func (l *List) holdBriefly(ctx context.Context, id string) (release func(), held bool) {
+func (l *Withdrawals) holdBriefly(ctx context.Context, id string) (release func(), held bool) {
 	ctx, cancel := context.WithTimeout(ctx, holdTimeout)
 	defer cancel()
 	release, err := l.Records.Hold(ctx, id)
@@ -32,7 +32,7 @@ func (l *List) holdBriefly(ctx context.Context, id string) (release func(), held
 }
 
 // Withdraw removes an owner's interface in a segment with its names and addresses, and reports that as a problem.
-func (l *List) Withdraw(ctx context.Context, owner string, segment uint16, reason string) (err error) {
+func (l *Withdrawals) Withdraw(ctx context.Context, owner string, segment uint16, reason string) (err error) {
 	if release, held := l.holdBriefly(ctx, l.currentOwner(owner)); held {
 		defer release()
 	}
@@ -50,14 +50,14 @@ func (l *List) Withdraw(ctx context.Context, owner string, segment uint16, reaso
 }
 
 // currentOwner returns the container's ID for that of an endpoint whose container has become known, and any other owner ID as it is.
-func (l *List) currentOwner(id string) string {
+func (l *Withdrawals) currentOwner(id string) string {
 	if p, found := l.Ports.Endpoint(id); found {
 		return p.OwnerID()
 	}
 	return id
 }
 
-func (l *List) withdraw(ctx context.Context, p ports.Port, reason string) error {
+func (l *Withdrawals) withdraw(ctx context.Context, p ports.Port, reason string) error {
 	owner := p.OwnerID()
 	if id := l.Networks.ID(p.Endpoint); id != "" {
 		if err := networkloop.Abandon(l.Store, id); err != nil {
@@ -84,7 +84,7 @@ func (l *List) withdraw(ctx context.Context, p ports.Port, reason string) error 
 	return errors.Join(l.Releaser.Removed(ctx, p, false), l.Subnets.Free(ctx, p.Endpoint.Addresses...))
 }
 
-func (l *List) removePort(ctx context.Context, p ports.Port) error {
+func (l *Withdrawals) removePort(ctx context.Context, p ports.Port) error {
 	if p.Endpoint.ID == "" {
 		return l.Ports.Detach(ctx, p.Target, p.Segment, nil)
 	}
@@ -93,7 +93,7 @@ func (l *List) removePort(ctx context.Context, p ports.Port) error {
 }
 
 // withdrawalOf describes a port that is about to be removed.
-func (l *List) withdrawalOf(ctx context.Context, p ports.Port, reason string) *withdrawal {
+func (l *Withdrawals) withdrawalOf(ctx context.Context, p ports.Port, reason string) *withdrawal {
 	r, recorded := l.Records.Get(p.OwnerID())
 	if !recorded {
 		r = l.inferRecord(ctx, p)
@@ -104,7 +104,7 @@ func (l *List) withdrawalOf(ctx context.Context, p ports.Port, reason string) *w
 }
 
 // inferRecord returns the record that would attach a plain namespace as it is.
-func (l *List) inferRecord(ctx context.Context, p ports.Port) records.Record {
+func (l *Withdrawals) inferRecord(ctx context.Context, p ports.Port) records.Record {
 	r := records.Record{MAC: p.MAC, MTU: p.MTU, NoMulticastRoute: !p.MulticastRoute, WithoutDNS: !p.Intercepted}
 	held, _ := l.holdings(ctx) // without them, all addresses count as chosen
 	for _, a := range runtime.Remove(p.Addresses, l.Cfg.Addresses.Beside(p.Addresses)) {
@@ -123,7 +123,7 @@ func (l *List) inferRecord(ctx context.Context, p ports.Port) records.Record {
 }
 
 // Renew attaches a withdrawn owner again, and returns its first address. It refuses if an engine or the user has chosen the addresses.
-func (l *List) Renew(ctx context.Context, owner string, segment uint16) (netip.Prefix, error) {
+func (l *Withdrawals) Renew(ctx context.Context, owner string, segment uint16) (netip.Prefix, error) {
 	release, err := l.Records.Hold(ctx, owner)
 	if err != nil {
 		return netip.Prefix{}, err
@@ -163,7 +163,7 @@ func (l *List) Renew(ctx context.Context, owner string, segment uint16) (netip.P
 }
 
 // containerOf describes a recorded container as its engine does. If that does not answer, the container is assumed to run.
-func (l *List) containerOf(ctx context.Context, id string, r records.Record) *runtime.Container {
+func (l *Withdrawals) containerOf(ctx context.Context, id string, r records.Record) *runtime.Container {
 	if e := l.Engines.Named(r.Engine); e != nil {
 		if c, err := e.Inspect(ctx, id); err == nil {
 			return &c
@@ -174,7 +174,7 @@ func (l *List) containerOf(ctx context.Context, id string, r records.Record) *ru
 
 // ReleaseIdle frees the addresses and tickets that no interface uses. Stopped containers will not return to those that are taken. A
 // container that is starting loses only those.
-func (l *List) ReleaseIdle(ctx context.Context, taken func(segment uint16, a netip.Addr) bool) error {
+func (l *Withdrawals) ReleaseIdle(ctx context.Context, taken func(segment uint16, a netip.Addr) bool) error {
 	if _, err := l.Releaser.Reap(ctx, ""); err != nil {
 		return err
 	}
@@ -218,7 +218,7 @@ func (l *List) ReleaseIdle(ctx context.Context, taken func(segment uint16, a net
 }
 
 // holdings returns the allocator's holdings, if there is one.
-func (l *List) holdings(ctx context.Context) ([]ipam.Holding, error) {
+func (l *Withdrawals) holdings(ctx context.Context) ([]ipam.Holding, error) {
 	if l.Addresses == nil {
 		return nil, nil
 	}

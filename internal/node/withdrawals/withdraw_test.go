@@ -38,12 +38,12 @@ func TestWithdrawDuringAttach(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := nodetest.NewBase(t)
-				parts := attach.Parts{Records: b.Records, Ports: b.Ports, Networks: b.Networks, Naming: &naming.Registrar{}, Log: nodetest.Quiet}
-				roster := &attach.Roster{Records: b.Records, Ports: b.Ports, Residents: residents.Open(b.Ports, t.TempDir(), nodetest.Quiet)}
+				parts := attach.Deps{Records: b.Records, Ports: b.Ports, Networks: b.Networks, Naming: &naming.Registrar{}, Log: nodetest.Quiet}
+				roster := &attach.Roster{Records: b.Records, Ports: b.Ports, Residents: residents.OpenResidents(b.Ports, t.TempDir(), nodetest.Quiet)}
 				roster.StateOf = func(string) string { return "unchecked" }
 				var steps slowSteps
 				ways := attach.NewWays(parts, &attach.Sequence{Roster: roster, Policy: &steps, Names: &steps})
-				l := Open(Config{
+				l := OpenWithdrawals(WithdrawalsConfig{
 					Store: b.Store, Records: b.Records, Ports: b.Ports, Networks: b.Networks, Ways: ways, Releaser: attach.OpenReleaser(parts),
 					Log: nodetest.Quiet,
 				})

@@ -67,7 +67,7 @@ type catalogue interface {
 }
 
 // ownCatalogue is weave's catalogue, within its daemon. It hides the names of separate networks.
-type ownCatalogue struct{ *names.Loop }
+type ownCatalogue struct{ *names.Server }
 
 func (c ownCatalogue) entries(context.Context) ([]entry, error) {
 	return slices.DeleteFunc(liveEntries(c.Entries()), func(e entry) bool { return !e.auxiliary() && !c.Shows(0, netip.Addr{}, e.Addr) }), nil
