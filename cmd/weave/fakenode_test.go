@@ -16,7 +16,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/server"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/status"
+	"weave.example/weave/internal/node/observe"
 )
 
 // fakeStateFile is the file by which package launch recognizes a host that has been launched.
@@ -54,7 +54,7 @@ func runFakeNode(ctx context.Context, cfg config.Config) error {
 
 // operations includes a proxy only for the nickname "proxied", and clients only for "gateway".
 func (n *fakeNode) operations() []api.Handler {
-	all := append(status.StatusOperations(n.describe),
+	all := append(observe.StatusOperations(n.describe),
 		api.Connect.By(n.Connect), api.Forget.By(func(context.Context, api.Targets) (api.Warnings, error) { return nil, nil }),
 		api.Attach.By(n.Attach), api.Detach.By(n.Detach), api.ListContainers.By(n.Containers),
 		api.SetPolicy.By(n.SetPolicy), api.Query(api.ClearPolicy, n.ClearPolicy), api.Query(api.GetPolicyStatus, n.PolicyStatus),

@@ -17,7 +17,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/docker"
+	"weave.example/weave/internal/node/drivers/docker"
 	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/internal/view/console"

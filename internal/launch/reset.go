@@ -12,7 +12,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/docker"
+	"weave.example/weave/internal/node/drivers/docker"
 	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/view/console"
 	"weave.example/weave/runtime/discovery"

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/docker"
+	"weave.example/weave/internal/node/drivers/docker"
 	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/util/resident"
 	"weave.example/weave/internal/util/wait"

@@ -11,8 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/allocator"
-	"weave.example/weave/internal/node/inuse"
+	"weave.example/weave/internal/node/addresses"
 	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/ipam"
 	"weave.example/weave/peer"
@@ -25,10 +24,10 @@ func (n *node) openAddresses(_ context.Context, p *part) error {
 		n.log.Info("this kernel has no IPv6: containers get IPv4 addresses only")
 	}
 	self := ipam.Config{Name: n.memory.Name, Nickname: n.cfg.Nickname, Ephemeral: n.cfg.Ephemeral}
-	n.ipam = allocator.OpenAllocator(n.cfg.Addresses, self, n.store, n.mesh, n.log.With("part", "ipam"))
+	n.ipam = addresses.OpenAllocator(n.cfg.Addresses, self, n.store, n.mesh, n.log.With("part", "ipam"))
 	n.ipam.OnChoose(func(last map[netip.Addr]bool) { maps.Copy(last, n.records.Kept()) })
 	p.loop(decide, "allocate addresses", n.ipam.Run)
-	p.operations, p.describe, p.metrics = n.ipam.Operations(), n.ipam.Describe, []prometheus.Collector{allocator.Metrics{Loop: n.ipam}}
+	p.operations, p.describe, p.metrics = n.ipam.Operations(), n.ipam.Describe, []prometheus.Collector{addresses.Metrics{Loop: n.ipam}}
 	if n.join == nil || !n.join.OldRange.IsValid() { // a join changes the range on purpose
 		p.warnings = func(context.Context) []string { return n.ipam.Warnings }
 	}
@@ -37,7 +36,7 @@ func (n *node) openAddresses(_ context.Context, p *part) error {
 
 // openInUse keeps the addresses on this host's interfaces from being allocated.
 func (n *node) openInUse(_ context.Context, p *part) error {
-	inspector := &inuse.Inspector{Cfg: n.cfg, Records: n.records, Ports: n.ports, Bridge: n.bridge, Addresses: n.ipam, Subnets: n.subnets, Log: n.log}
+	inspector := &addresses.Inspector{Cfg: n.cfg, Records: n.records, Ports: n.ports, Bridge: n.bridge, Addresses: n.ipam, Subnets: n.subnets, Log: n.log}
 	n.ipam.OnRefresh(inspector.Inspect)
 	n.ipam.OnTaken(func(ctx context.Context) bool {
 		found, err := n.releaser.Reap(ctx, "")

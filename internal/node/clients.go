@@ -6,13 +6,13 @@ import (
 	"net/netip"
 	"slices"
 
+	"weave.example/weave/internal/node/access/clients"
 	"weave.example/weave/internal/node/attach"
-	clientloop "weave.example/weave/internal/node/clients"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/links"
+	"weave.example/weave/internal/node/dataplane"
+	"weave.example/weave/internal/node/inventory"
 	"weave.example/weave/internal/node/policies"
-	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/node/wiring/ports"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/runtime/networks"
@@ -22,7 +22,7 @@ import (
 
 // openClients loads the network's WireGuard clients.
 func (n *node) openClients(_ context.Context, p *part) error {
-	n.clients = clientloop.Open(clientloop.Host{
+	n.clients = clients.Open(clients.Host{
 		Private: n.memory.Identity.X25519Private(), Store: n.store, Mesh: n.mesh, Addresses: n.ipam, Networks: n.catalogue,
 		Endpoint: n.addresses().Likeliest, Subnets: n.containerSubnets, HostsIn: n.hostsIn,
 		Secrets: n.secrets.ForClients, Accepted: n.sessions.Secrets, Log: n.log.With("part", "clients"),
@@ -36,7 +36,7 @@ func (n *node) openClients(_ context.Context, p *part) error {
 
 // openGateway creates the gateway for the clients, and serves the commands on them.
 func (n *node) openGateway(_ context.Context, p *part) error {
-	wiring := clientloop.Wiring{
+	wiring := clients.Wiring{
 		Data: n.dp, MTU: func() int { return n.cfg.MTU }, Segment: n.holdBridge, Enforce: n.policy.Sync,
 		Contested: n.catalogue.Contested, Occupied: n.catalogue.Wake,
 		Exit: overlay.EgressConfig{DeniedPorts: []uint16{uint16(n.cfg.Port)}, Allow: func(_, network string, to netip.AddrPort) bool {
@@ -45,15 +45,15 @@ func (n *node) openGateway(_ context.Context, p *part) error {
 	}
 	if n.bridge != nil {
 		wiring.Bridge, wiring.MTU = n.bridge, n.bridge.MTU
-		wiring.Tap = tun.Config{Name: links.ClientTap(n.tap.Name()), MTU: config.MaxMTU, Backend: n.tap.Backend(), LeaveDown: true}
+		wiring.Tap = tun.Config{Name: dataplane.ClientTap(n.tap.Name()), MTU: config.MaxMTU, Backend: n.tap.Backend(), LeaveDown: true}
 		n.locals = netlink.Cached(n.bridge.Locals)
 	}
 	if n.ipam != nil {
 		wiring.Take = n.takeSeat
 	}
-	n.tunnels = clientloop.NewGateway(n.clients, n.names, wiring)
+	n.tunnels = clients.NewGateway(n.clients, n.names, wiring)
 	n.catalogue.AddOccupants(n.tunnels.Occupants)
-	manager := clientloop.NewManager(n.clients, n.names)
+	manager := clients.NewManager(n.clients, n.names)
 	p.operations = manager.Operations()
 	p.do(restoreNames, manager.RestoreNames)
 	p.loop(announceNames, "register clients", manager.Register)
@@ -63,12 +63,12 @@ func (n *node) openGateway(_ context.Context, p *part) error {
 }
 
 // holdBridge implements Wiring.Segment of package clients.
-func (n *node) holdBridge(number uint16) (clientloop.Bridge, func(), error) {
+func (n *node) holdBridge(number uint16) (clients.Bridge, func(), error) {
 	s, release, err := n.ports.Hold(number)
 	if err != nil {
 		return nil, nil, err
 	}
-	return s.(clientloop.Bridge), release, nil
+	return s.(clients.Bridge), release, nil
 }
 
 // takeSeat implements Wiring.Take of package clients.
@@ -86,7 +86,7 @@ func (n *node) takeSeat(ctx context.Context, in *networks.Network, v6 bool) (add
 // addressUsers returns the ports that use addresses of engines' networks, and one that stands for the clients and the host there.
 func (n *node) addressUsers() []ports.Port {
 	var seats ports.Port
-	seats.Endpoint.Addresses = append(n.records.HostAddresses(func(i records.HostInterface) bool { return i.Segment != 0 }), n.clients.Taken()...)
+	seats.Endpoint.Addresses = append(n.records.HostAddresses(func(i inventory.HostInterface) bool { return i.Segment != 0 }), n.clients.Taken()...)
 	return append(n.ports.Endpoints(), seats)
 }
 
@@ -118,7 +118,7 @@ func (n *node) policyClients() (out []policies.Client) {
 // containerSubnets returns the subnets that containers' addresses are from, or may be in future.
 func (n *node) containerSubnets() []netip.Prefix {
 	c := n.cfg.Addresses
-	exposed := n.records.HostAddresses(func(i records.HostInterface) bool { return i.Segment == 0 })
+	exposed := n.records.HostAddresses(func(i inventory.HostInterface) bool { return i.Segment == 0 })
 	all := slices.Concat([]netip.Prefix{c.Range, c.V6, c.NodeV6, netip.MustParsePrefix(networks.DefaultPool)}, exposed)
 	for _, s := range n.catalogue.List() {
 		all = append(all, s.Subnet, s.Subnet6)

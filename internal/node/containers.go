@@ -10,31 +10,26 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/attach"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/containers"
-	"weave.example/weave/internal/node/endpoints"
-	"weave.example/weave/internal/node/engines"
-	"weave.example/weave/internal/node/flows"
-	"weave.example/weave/internal/node/health"
-	"weave.example/weave/internal/node/podman"
-	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/node/records"
-	"weave.example/weave/internal/node/residents"
-	"weave.example/weave/internal/node/targets"
-	"weave.example/weave/internal/node/withdrawals"
+	"weave.example/weave/internal/node/drivers"
+	"weave.example/weave/internal/node/drivers/podman"
+	"weave.example/weave/internal/node/inventory"
+	"weave.example/weave/internal/node/names"
+	"weave.example/weave/internal/node/observe/flows"
+	"weave.example/weave/internal/node/wiring/ports"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
 )
 
 // openRecords loads the records of containers, and creates the clients of their engines.
 func (n *node) openRecords(context.Context, *part) (err error) {
-	n.records = records.OpenRecords(n.store)
-	n.engines, err = engines.OpenEngines(n.cfg, n.continues(), n.log)
+	n.records = inventory.OpenRecords(n.store)
+	n.engines, err = inventory.OpenEngines(n.cfg, n.continues(), n.log)
 	return err
 }
 
 // openResidents loads the containers that run in each namespace.
 func (n *node) openResidents(_ context.Context, p *part) error {
-	n.residents = residents.OpenResidents(n.ports, n.cfg.Paths.Run, n.log)
+	n.residents = inventory.OpenResidents(n.ports, n.cfg.Paths.Run, n.log)
 	p.reset = func(context.Context) error { return n.residents.Reset() }
 	return nil
 }
@@ -42,7 +37,7 @@ func (n *node) openResidents(_ context.Context, p *part) error {
 // openHealth restores the health of containers.
 func (n *node) openHealth(_ context.Context, p *part) error {
 	checks := &podman.Checks{Log: n.log}
-	n.health = health.OpenHealth(health.HealthConfig{
+	n.health = names.OpenHealth(names.HealthConfig{
 		Store: n.store, Records: n.records, Residents: n.residents, Ports: n.ports, Engines: n.engines, Checks: checks,
 	})
 	p.loop(followEngines, "follow the containers' health", n.health.Run)
@@ -59,7 +54,7 @@ func (n *node) openAttach(_ context.Context, p *part) error {
 	n.sequence = &attach.Sequence{Claims: n.claims, Allocator: n.ipam, Segments: n.catalogue, Roster: n.roster, Policy: n.policy, Names: n.naming}
 	n.ways = attach.NewWays(parts, n.sequence)
 	n.releaser = attach.OpenReleaser(parts)
-	n.targets = &targets.Finder{
+	n.targets = &attach.Finder{
 		Self: n.memory.Name.String(), Engines: n.engines, Records: n.records, Ports: n.ports, Names: n.names, Directory: n.known.Directory,
 		Alive: n.naming.Alive, OwnerOf: n.releaser.OwnerOf,
 	}
@@ -69,7 +64,7 @@ func (n *node) openAttach(_ context.Context, p *part) error {
 
 // openWithdrawals loads the interfaces that weave has taken from running containers.
 func (n *node) openWithdrawals(_ context.Context, p *part) error {
-	n.withdrawals = withdrawals.OpenWithdrawals(withdrawals.WithdrawalsConfig{
+	n.withdrawals = attach.OpenWithdrawals(attach.WithdrawalsConfig{
 		Cfg: n.cfg, Store: n.store, Records: n.records, Ports: n.ports, Networks: n.networks, Engines: n.engines, Addresses: n.ipam,
 		Subnets: n.subnets, Names: n.names, Ways: n.ways, Releaser: n.releaser, Directory: n.known.Directory, Log: n.log,
 	})
@@ -88,13 +83,13 @@ func (n *node) openWithdrawals(_ context.Context, p *part) error {
 
 // openContainers serves the verbs on containers, and follows their engines.
 func (n *node) openContainers(_ context.Context, p *part) error {
-	parts := containers.Deps{
+	parts := drivers.Deps{
 		Cfg: n.cfg, Engines: n.engines, Records: n.records, Ports: n.ports, Networks: n.networks, Addresses: n.ipam, Subnets: n.subnets,
 		Names: n.names, Health: n.health, Singles: n.claims, Naming: n.naming, Ways: n.ways, Releaser: n.releaser, Targets: n.targets,
 		Residents: n.residents, Withdrawals: n.withdrawals, Log: n.log.With("part", "containers"),
 	}
-	n.verbs = &containers.Verbs{Deps: parts, HasPolicy: func() bool { return n.policy.Shown.Load() != nil }, HostLines: n.exposure.Shown}
-	n.watcher = containers.NewWatcher(parts, map[string]containers.Driver{config.EngineDocker: n.docker}, n.docker.Delay)
+	n.verbs = &drivers.Verbs{Deps: parts, HasPolicy: func() bool { return n.policy.Shown.Load() != nil }, HostLines: n.exposure.Shown}
+	n.watcher = drivers.NewWatcher(parts, map[string]drivers.Driver{config.EngineDocker: n.docker}, n.docker.Delay)
 	if n.ipam != nil && !n.cfg.SharesBridge {
 		n.ipam.OnYield(n.readdress)
 	}
@@ -146,7 +141,7 @@ func networkOf(p ports.Port, known networks.List) string {
 
 // openEndpoints creates the service that answers interface requests from the CNI and Podman plugins.
 func (n *node) openEndpoints(_ context.Context, p *part) error {
-	e := &endpoints.Endpoints{
+	e := &drivers.Endpoints{
 		Subnets: n.subnets, Networks: n.catalogue.List, Ports: n.ports, Records: n.records, Ways: n.ways, Releaser: n.releaser,
 		Dual: n.cfg.Addresses.PodDual, MTU: func() int { return n.cfg.MTU }, Run: n.cfg.Paths.Run, Log: n.log.With("part", "endpoints"),
 	}

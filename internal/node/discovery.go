@@ -3,18 +3,18 @@ package node
 import (
 	"context"
 
-	"weave.example/weave/internal/node/discovery"
+	"weave.example/weave/internal/node/drivers"
 	"weave.example/weave/peer"
 )
 
 // openDiscovery opens the socket that describes the containers of all hosts.
 func (n *node) openDiscovery(_ context.Context, p *part) error {
-	d := discovery.OpenDiscovery(discovery.DiscoveryConfig{
+	d := drivers.OpenDiscovery(drivers.DiscoveryConfig{
 		Shown: n.cfg.Discovery, Subnet: n.cfg.Addresses.DefaultSubnet, Dir: n.cfg.Paths.Discovery(), Table: n.known, Networks: n.catalogue.List,
 		Log: n.log.With("part", "discovery"),
-		Hosts: func(ctx context.Context) (discovery.DiscoveryHosts, error) {
+		Hosts: func(ctx context.Context) (drivers.DiscoveryHosts, error) {
 			listed, err := n.policy.Listed(ctx)
-			return discovery.DiscoveryHosts{Listed: listed, Silent: n.mesh.Silent(), Gone: n.mesh.View.Load().Gone, Carried: n.mesh.Carried()}, err
+			return drivers.DiscoveryHosts{Listed: listed, Silent: n.mesh.Silent(), Gone: n.mesh.View.Load().Gone, Carried: n.mesh.Carried()}, err
 		},
 	})
 	n.known.OnChange(d.Changed)

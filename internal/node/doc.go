@@ -4,7 +4,7 @@
 // Each package documents the state that its loop owns. These loops carry frames:
 //
 //	View                          table (immutable, atomic)
-//	mesh.Mesh ──────────► SessionLoop ────────────────────────► Dataplane
+//	cluster.Mesh ──────────► SessionLoop ────────────────────────► Dataplane
 //	▲  ▲    PathChanged     │  ▲    handshakes, wants, moves, heartbeats    │
 //	│  └────────────────────┘  └───────────────────────────────────────┘
 //	└── control.Transport                 (bounded, never waited for)

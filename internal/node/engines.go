@@ -7,11 +7,11 @@ import (
 	"sync/atomic"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/addresses"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/docker"
-	networkloop "weave.example/weave/internal/node/networks"
-	"weave.example/weave/internal/node/podman"
-	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/internal/node/drivers/docker"
+	"weave.example/weave/internal/node/drivers/podman"
+	"weave.example/weave/internal/util/queue"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/netlink"
 	libpod "weave.example/weave/runtime/podman"
@@ -59,7 +59,7 @@ func (n *node) openPodman(_ context.Context, p *part) error {
 		Self: n.memory.Name, Default: n.cfg.Addresses.DefaultSubnet, Catalogue: n.catalogue, Store: n.store, Log: log,
 		Dir: podman.UsualDir(),
 		Avoid: func() []netip.Prefix {
-			list, err := networkloop.Avoided()
+			list, err := addresses.Avoided()
 			if err != nil {
 				log.Info("cannot read the host's routes; a new subnet may overlap them", "err", err)
 			}

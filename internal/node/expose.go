@@ -9,9 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/expose"
-	"weave.example/weave/internal/node/hostnet"
-	"weave.example/weave/internal/node/services"
+	"weave.example/weave/internal/node/access"
+	"weave.example/weave/internal/node/wiring"
 	"weave.example/weave/runtime"
 )
 
@@ -20,14 +19,14 @@ func (n *node) openHostStack(_ context.Context, p *part) error {
 	if n.bridge != nil {
 		n.hostStack = n.openKernelStack(p)
 	} else {
-		n.hostStack = hostnet.NewUserStack(n.presence, n.rootless, n.ports, n.ports.Sites)
+		n.hostStack = wiring.NewUserStack(n.presence, n.rootless, n.ports, n.ports.Sites)
 	}
-	n.memberships = expose.Recall(n.store, n.hostStack, n.records, n.log)
+	n.memberships = access.Recall(n.store, n.hostStack, n.records, n.log)
 	return nil
 }
 
-func (n *node) openKernelStack(p *part) hostnet.Stack {
-	kernel := hostnet.NewKernelStack(n.bridge, runtime.MAC(n.memory.Name[:]), n.ports, n.log)
+func (n *node) openKernelStack(p *part) wiring.Stack {
+	kernel := wiring.NewKernelStack(n.bridge, runtime.MAC(n.memory.Name[:]), n.ports, n.log)
 	p.close = kernel.Close
 	if n.cfg.SharesBridge {
 		return kernel
@@ -42,7 +41,7 @@ func (n *node) openKernelStack(p *part) hostnet.Stack {
 
 // openExposure opens the host's memberships of networks.
 func (n *node) openExposure(_ context.Context, p *part) error {
-	n.exposure = expose.OpenExposure(expose.ExposureConfig{
+	n.exposure = access.OpenExposure(access.ExposureConfig{
 		Addresses: n.cfg.Addresses, KeepSources: n.cfg.KeepSources,
 		OnDemand: n.cfg.Rootless, // with root, exposing opens the host's ports to containers, which is the administrator's decision
 		Store:    n.store, Records: n.records, Sequence: n.sequence, Stack: n.hostStack, Allocator: n.ipam, Subnets: n.subnets,
@@ -58,20 +57,20 @@ func (n *node) openExposure(_ context.Context, p *part) error {
 	return nil
 }
 
-func (n *node) locator() *expose.Locator {
-	return &expose.Locator{
+func (n *node) locator() *access.Locator {
+	return &access.Locator{
 		Addresses: n.cfg.Addresses, Host: n.exposure, Stack: n.hostStack, Names: n.names, Catalogue: n.catalogue, Directory: n.known.Directory,
 	}
 }
 
 // openPrograms opens the ways to containers for the host's programs. Only those of a user need a proxy.
 func (n *node) openPrograms(_ context.Context, p *part) error {
-	programs := &expose.Programs{Locator: n.locator(), TestPolicy: n.judge.TestPolicy, AskServer: !n.cfg.Rootless}
+	programs := &access.Programs{Locator: n.locator(), TestPolicy: n.judge.TestPolicy, AskServer: !n.cfg.Rootless}
 	setProxy := func(context.Context, api.HostProxyRequest) (none api.HostProxy, _ error) {
 		return none, api.Invalid("this host has a bridge: 'weave expose' puts it on the network, and its programs reach containers without a proxy")
 	}
 	if n.cfg.Rootless {
-		proxy := &expose.Proxy{Programs: programs, Domain: n.cfg.Names.Domain, Listen: n.presence.ServeProxy}
+		proxy := &access.Proxy{Programs: programs, Domain: n.cfg.Names.Domain, Listen: n.presence.ServeProxy}
 		setProxy = proxy.Set
 		p.do(takeAddresses, proxy.Restore)
 	}
@@ -81,7 +80,7 @@ func (n *node) openPrograms(_ context.Context, p *part) error {
 
 // openServices opens the host's services and published ports.
 func (n *node) openServices(_ context.Context, p *part) error {
-	n.services = services.NewServices(services.ServicesConfig{
+	n.services = access.NewServices(access.ServicesConfig{
 		Port: n.cfg.Port, Domain: n.cfg.Names.Domain,
 		MixFamilies: n.cfg.Rootless, // the kernel does not translate between them
 		Store:       n.store, Stack: n.hostStack, Host: n.exposure, Locator: n.locator(), Names: n.names, Networks: n.catalogue.List,
@@ -102,7 +101,7 @@ func (n *node) openServices(_ context.Context, p *part) error {
 	p.loop(serveHost, "maintain services", n.services.Run)
 	p.operations = n.services.Operations()
 	p.describe = n.services.Describe
-	p.metrics = []prometheus.Collector{services.Metrics{Services: n.services}}
+	p.metrics = []prometheus.Collector{access.Metrics{Services: n.services}}
 	return nil
 }
 

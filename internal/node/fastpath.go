@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/paths"
+	"weave.example/weave/internal/node/dataplane"
 	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/encryption"
@@ -20,8 +20,8 @@ import (
 
 // openFast sets up the kernel path. If that is disabled or unsupported, it records the reason and returns nil.
 func (n *node) openFast(_ context.Context, p *part) error {
-	f := &paths.Fastdp{
-		DP: n.dp, Store: n.store, Log: n.log.With("part", paths.OverlayFast), Self: n.memory.Name,
+	f := &dataplane.Fastdp{
+		DP: n.dp, Store: n.store, Log: n.log.With("part", dataplane.OverlayFast), Self: n.memory.Name,
 		Secret: n.memory.Identity.X25519Private(), Host: n.bridge,
 		Port: uint16(n.cfg.Port), Auto: n.cfg.AutoMTU, Trusted: n.cfg.TrustedSubnets,
 	}
@@ -70,7 +70,7 @@ func (n *node) openFast(_ context.Context, p *part) error {
 	if device != nil && !kernel.Reaches(device.Addr()) {
 		device, noDevice = nil, "WireGuard is not possible"
 	}
-	support := encryption.IPsecSupport{IPv4: paths.NotToBeUsed("IPsec"), IPv6: paths.NotToBeUsed("IPsec")}
+	support := encryption.IPsecSupport{IPv4: dataplane.NotToBeUsed("IPsec"), IPv6: dataplane.NotToBeUsed("IPsec")}
 	if n.cfg.FastEncryption != config.EncryptWireGuard {
 		support = n.bridge.IPsecSupport()
 	}
@@ -105,7 +105,7 @@ func (n *node) openWireGuard() (device *wireguard.Device, why string) {
 	case !n.sessions.Sealed():
 		return nil, "WireGuard is not set up yet"
 	case n.cfg.FastEncryption == config.EncryptIPsec:
-		return nil, paths.NotToBeUsed("WireGuard")
+		return nil, dataplane.NotToBeUsed("WireGuard")
 	case n.cfg.Port > 65533:
 		return nil, "there is no port for WireGuard"
 	}
@@ -123,7 +123,7 @@ func (n *node) openWireGuard() (device *wireguard.Device, why string) {
 	return device, ""
 }
 
-// addWireGuard implements paths.Fastdp.AddWireGuard.
+// addWireGuard implements dataplane.Fastdp.AddWireGuard.
 func (n *node) addWireGuard() (device *wireguard.Device, why string) {
 	defer func() { n.checkEncryption(config.EncryptWireGuard, why) }()
 	if device, why = n.openWireGuard(); device == nil {

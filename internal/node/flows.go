@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/flows"
-	"weave.example/weave/internal/node/members"
-	"weave.example/weave/internal/node/trace"
+	"weave.example/weave/internal/node/addresses/members"
+	"weave.example/weave/internal/node/observe/flows"
+	"weave.example/weave/internal/node/observe/trace"
 	"weave.example/weave/peer"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/datapath"
-	"weave.example/weave/internal/node/paths"
+	"weave.example/weave/internal/node/dataplane"
+	"weave.example/weave/internal/node/dataplane/datapath"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/link"
 	"weave.example/weave/peer/session"
@@ -36,7 +36,7 @@ func (n *node) checkCipher(context.Context, *part) error {
 // openData creates the switch, the UDP sockets and the session loop.
 func (n *node) openData(_ context.Context, p *part) error {
 	clock := session.NewClock(time.Now())
-	sw := stack.Config{Seed: mathrand.Uint64(), MaxAge: paths.Ageing}
+	sw := stack.Config{Seed: mathrand.Uint64(), MaxAge: dataplane.Ageing}
 	if n.cfg.Rootless {
 		sw.PerPort = datapath.ContainerLimits // not with a bridge: all its containers share one port
 	}
@@ -48,16 +48,16 @@ func (n *node) openData(_ context.Context, p *part) error {
 	}
 	machine, err := session.New(session.Config{
 		Private: n.memory.Identity.X25519Private(), Rand: rand.Reader, Clock: clock, NoAES: !n.cfg.UsesAES(), StdAES: n.cfg.Cipher == config.CipherStdAES,
-		Limits: session.Limits{RekeyTimeoutMax: paths.HandshakeTimeoutMax},
+		Limits: session.Limits{RekeyTimeoutMax: dataplane.HandshakeTimeoutMax},
 	})
 	if err != nil {
 		return err
 	}
 	idle, _ := time.ParseDuration(os.Getenv("WEAVE_TEST_IDLE")) // lets tests see a busy peer become idle
-	n.sessions = &paths.SessionLoop{
+	n.sessions = &dataplane.SessionLoop{
 		DP: n.dp, Machine: machine, Self: machine.PublicKey(),
 		Out: datapath.NewOutput(n.dp, n.dp.Sockets[0], datapath.ReplyArena, datapath.NumberSessions), Log: n.log.With("part", "sessions"),
-		Wake: make(chan struct{}, 1), Book: paths.NewPeerBook(), Idle: cmp.Or(idle, paths.EngagedFor), Returning: len(n.memory.Mesh.Addresses) > 0,
+		Wake: make(chan struct{}, 1), Book: dataplane.NewPeerBook(), Idle: cmp.Or(idle, dataplane.EngagedFor), Returning: len(n.memory.Mesh.Addresses) > 0,
 	}
 	n.sessions.Accept(n.memory.Secrets)
 	p.loop(carry, "maintain sessions", n.sessions.Run)

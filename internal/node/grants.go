@@ -4,21 +4,21 @@ import (
 	"context"
 	"net/netip"
 
-	"weave.example/weave/internal/node/grants"
+	"weave.example/weave/internal/node/attach"
 	"weave.example/weave/ipam"
 	"weave.example/weave/peer"
 )
 
 // openGrants lets containers use the addresses in their labels, and keeps those from being allocated.
 func (n *node) openGrants(_ context.Context, p *part) error {
-	cfg := grants.GrantsConfig{
+	cfg := attach.GrantsConfig{
 		Store: n.store, Records: n.records, Ports: n.ports, Table: n.known, Calls: n.calls, View: n.mesh.View.Load, Zones: n.zones,
 		Members: n.roster.Members, Allow: n.sequence.Allow, V6: n.cfg.Addresses.V6, Log: n.log.With("part", "grants"),
 	}
 	if n.ipam != nil {
 		cfg.Allocator = n.ipam
 	}
-	n.grants = grants.OpenGranter(cfg)
+	n.grants = attach.OpenGranter(cfg)
 	n.sequence.UseGrants(n.grants)
 	if n.ipam != nil {
 		n.ipam.OnClaim(n.grants.Refusal)
@@ -52,8 +52,8 @@ func (n *node) followZones(ctx context.Context) error {
 }
 
 // zones lists the subnets of all networks, and the sites behind clients.
-func (n *node) zones() (all []grants.Zone) {
-	add := func(z grants.Zone, subnets ...netip.Prefix) {
+func (n *node) zones() (all []attach.Zone) {
+	add := func(z attach.Zone, subnets ...netip.Prefix) {
 		for _, p := range subnets {
 			if p.IsValid() {
 				z.Subnet = p.Masked()
@@ -62,16 +62,16 @@ func (n *node) zones() (all []grants.Zone) {
 		}
 	}
 	a := n.cfg.Addresses
-	common := grants.Zone{Name: "the default network"}
+	common := attach.Zone{Name: "the default network"}
 	add(common, a.Range, a.DefaultSubnet, a.V6, a.NodeV6)
 	if a.V6.IsValid() && a.Range.IsValid() {
 		add(common, ipam.V6(a.V6, a.Range))
 	}
 	for _, net := range n.catalogue.List() {
-		add(grants.Zone{Name: "the network " + net.Name, Segment: net.Segment}, net.Prefixes()...)
+		add(attach.Zone{Name: "the network " + net.Name, Segment: net.Segment}, net.Prefixes()...)
 	}
 	for _, c := range n.policyClients() {
-		add(grants.Zone{Name: "the site behind the client " + c.Name, Closed: true}, c.Routes...)
+		add(attach.Zone{Name: "the site behind the client " + c.Name, Closed: true}, c.Routes...)
 	}
 	return all
 }

@@ -6,15 +6,13 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/allocator"
+	"weave.example/weave/internal/node/access"
+	"weave.example/weave/internal/node/addresses"
+	"weave.example/weave/internal/node/cluster"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/containers"
-	"weave.example/weave/internal/node/endpoints"
-	"weave.example/weave/internal/node/expose"
-	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/node/drivers"
 	"weave.example/weave/internal/node/names"
-	"weave.example/weave/internal/node/podpolicies"
-	"weave.example/weave/internal/node/subnets"
+	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/internal/store"
 )
 
@@ -34,15 +32,15 @@ type Guest interface {
 type Parts struct {
 	Cfg         config.Config
 	Store       *store.Store
-	Addresses   *allocator.Allocator // nil if addresses are not allocated
-	Subnets     *subnets.Subnets     // likewise
+	Addresses   *addresses.Allocator // nil if addresses are not allocated
+	Subnets     *addresses.Subnets   // likewise
 	Names       *names.Server        // nil if names are not served
-	Verbs       *containers.Verbs
-	Watcher     *containers.Watcher
-	Endpoints   *endpoints.Endpoints
-	Mesh        *mesh.Mesh
-	Exposure    *expose.Exposure
-	PodPolicies *podpolicies.PodEnforcer // nil outside a cluster
+	Verbs       *drivers.Verbs
+	Watcher     *drivers.Watcher
+	Endpoints   *drivers.Endpoints
+	Mesh        *cluster.Mesh
+	Exposure    *access.Exposure
+	PodPolicies *policies.PodEnforcer // nil outside a cluster
 }
 
 func (n *node) openGuest(_ context.Context, p *part) error {

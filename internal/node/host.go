@@ -6,11 +6,12 @@ import (
 	"net/netip"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/datapath"
-	"weave.example/weave/internal/node/links"
+	"weave.example/weave/internal/node/dataplane"
+	"weave.example/weave/internal/node/dataplane/datapath"
 	"weave.example/weave/internal/node/names"
-	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/node/rootless"
+	"weave.example/weave/internal/node/wiring"
+	"weave.example/weave/internal/node/wiring/ports"
+	"weave.example/weave/internal/node/wiring/rootless"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	overlay "weave.example/weave/stack/host"
@@ -32,7 +33,7 @@ func refuseOutdated(context.Context, *part) error {
 // openHost creates the TAP device and the bridge. The TAP comes first: only one process can hold it, so
 // it locks the bridge against other daemons.
 func (n *node) openHost(_ context.Context, p *part) (err error) {
-	own, tap, err := links.OpenTap(n.store, n.cfg)
+	own, tap, err := dataplane.OpenTap(n.store, n.cfg)
 	n.tap = tap
 	var undo func() error
 	p.close = func() {
@@ -121,12 +122,12 @@ func (n *node) hostService() netip.Addr {
 	if n.bridge == nil {
 		return runtime.ServiceAddress()
 	}
-	return links.ServiceAddress(n.bridge.Name())
+	return dataplane.ServiceAddress(n.bridge.Name())
 }
 
 // openGuard opens the repair of the bridge and its ports.
 func (n *node) openGuard(_ context.Context, p *part) error {
-	guard := &links.Guard{Bridge: n.bridge, Ports: n.ports, Log: n.log}
+	guard := &wiring.Guard{Bridge: n.bridge, Ports: n.ports, Log: n.log}
 	p.loop(takeInterfaces, "interfaces", n.unlessReset(guard.Run))
 	p.describe = func(_ context.Context, d *api.Description) {
 		d.AddProblems(api.ProblemInterference, guard.Interference())
@@ -136,13 +137,13 @@ func (n *node) openGuard(_ context.Context, p *part) error {
 
 // chooseMTU sets the initial MTU for --mtu auto.
 func (n *node) chooseMTU(context.Context, *part) (err error) {
-	n.cfg.MTU, err = links.FirstMTU(n.store)
+	n.cfg.MTU, err = wiring.FirstMTU(n.store)
 	return err
 }
 
 // openMTU opens the adjustment of the MTU to the paths.
 func (n *node) openMTU(_ context.Context, p *part) error {
-	mtu := links.MTU{Bridge: n.bridge, Resize: n.naming.Resize, Mesh: n.mesh, Sessions: n.sessions, Expected: n.ipam.HasSpace, Store: n.store, Log: n.log}
+	mtu := wiring.MTU{Bridge: n.bridge, Resize: n.naming.Resize, Mesh: n.mesh, Sessions: n.sessions, Expected: n.ipam.HasSpace, Store: n.store, Log: n.log}
 	p.loop(takeInterfaces, "adjust the MTU", mtu.Run)
 	return nil
 }

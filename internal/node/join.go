@@ -8,16 +8,16 @@ import (
 	"slices"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/cluster"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/joining"
-	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/node/join"
 	"weave.example/weave/internal/store"
 )
 
-// A join is the use of an invitation. See package joining.
-type join struct {
-	joining.Terms
-	sight     *joining.Sight
+// An invitation is the use of an invitation. See package joining.
+type invitation struct {
+	join.Terms
+	sight     *join.Sight
 	addresses config.AddressConfig // with the network's range
 	checked   chan struct{}        // closed once this host may connect
 	failure   error
@@ -32,17 +32,17 @@ func cannotJoin(err error) error {
 
 // recall reads the saved state, and takes the range from it.
 func (n *node) recall(context.Context, *part) (err error) {
-	if n.memory, err = mesh.Recall(n.store, n.cfg); err != nil {
+	if n.memory, err = cluster.Recall(n.store, n.cfg); err != nil {
 		return err
 	}
-	n.cfg.Addresses, err = n.cfg.Addresses.InRange(mesh.TakenRange(n.store.Get))
+	n.cfg.Addresses, err = n.cfg.Addresses.InRange(cluster.TakenRange(n.store.Get))
 	return err
 }
 
 // TakenRange returns the range that a host has taken from its network, or an invalid prefix. A daemon may be running.
 func TakenRange(stateDir string) netip.Prefix {
 	values, _ := store.Peek(config.Paths{State: stateDir}.Store()) // it may be missing
-	return mesh.TakenRange(func(key string) ([]byte, bool) { return values[key], true })
+	return cluster.TakenRange(func(key string) ([]byte, bool) { return values[key], true })
 }
 
 // redeem begins a join, unless this host has used the invitation before.
@@ -54,12 +54,12 @@ func (n *node) redeem(ctx context.Context, p *part) error {
 	if err != nil {
 		return cannotJoin(err)
 	}
-	depth := joining.Whole
+	depth := join.Whole
 	if n.found.absent || n.cfg.ForceJoin {
-		depth = joining.RangeOnly
+		depth = join.RangeOnly
 	}
 	j, err := n.visit(ctx, pass, depth)
-	n.found = &checkpoint{records: append(n.found.records, mesh.Self(n.store)...)} // the invitation is now for this key alone
+	n.found = &checkpoint{records: append(n.found.records, cluster.Self(n.store)...)} // the invitation is now for this key alone
 	if err != nil {
 		return cannotJoin(err)
 	}
@@ -68,21 +68,21 @@ func (n *node) redeem(ctx context.Context, p *part) error {
 	}
 	n.join = j
 	n.cfg.Addresses = j.addresses
-	p.close = func() { _ = mesh.AbortJoin(n.store) } // the next start reports a failure
+	p.close = func() { _ = cluster.AbortJoin(n.store) } // the next start reports a failure
 	return n.memory.BeginJoin(n.store, &n.cfg, pass, j.Returns, n.found.records)
 }
 
 // visit looks at the network that has granted a pass.
-func (n *node) visit(ctx context.Context, pass mesh.Pass, depth joining.Depth) (*join, error) {
-	j := &join{Terms: joining.Terms{Invited: true}, checked: make(chan struct{})}
-	err := n.memory.Visit(ctx, n.store, n.cfg, pass, func(ctx context.Context, link mesh.Link) (err error) {
-		j.sight, err = joining.Look(ctx, link, n.memory.Identity, depth)
+func (n *node) visit(ctx context.Context, pass cluster.Pass, depth join.Depth) (*invitation, error) {
+	j := &invitation{Terms: join.Terms{Invited: true}, checked: make(chan struct{})}
+	err := n.memory.Visit(ctx, n.store, n.cfg, pass, func(ctx context.Context, link cluster.Link) (err error) {
+		j.sight, err = join.Look(ctx, link, n.memory.Identity, depth)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	j.Returns = j.sight.Includes(n.memory.Name, mesh.Known(n.store, n.cfg))
+	j.Returns = j.sight.Includes(n.memory.Name, cluster.Known(n.store, n.cfg))
 	theirs := j.sight.Addresses.Range()
 	if j.addresses, err = n.cfg.Addresses.InRange(theirs); err != nil {
 		return nil, err
@@ -118,7 +118,7 @@ func (n *node) checkJoin(ctx context.Context, q api.JoinRequest) error {
 	if err != nil {
 		return err
 	}
-	j, err := n.visit(ctx, pass, joining.Whole)
+	j, err := n.visit(ctx, pass, join.Whole)
 	if err != nil {
 		return err
 	}
@@ -138,10 +138,10 @@ func (n *node) hasPast() bool {
 
 // openEntry lets this host compare itself with a network, and enter it.
 func (n *node) openEntry(_ context.Context, p *part) error {
-	n.entry = &joining.Entry{Door: n.door, Host: joining.Host{
+	n.entry = &join.Entry{Door: n.door, Host: join.Host{
 		Identity: n.memory.Identity, Dir: n.cfg.Paths.State, Store: n.store, Mesh: n.mesh, Secrets: n.secrets, Addresses: n.ipam, Subnets: n.subnets,
 		Names: n.names, Singles: n.singles, Catalogue: n.catalogue, Clients: n.clients, Policy: n.policy, Log: n.log.With("part", "join"),
-		Interfaces: joining.Interfaces{
+		Interfaces: join.Interfaces{
 			List: func(ctx context.Context) api.Host {
 				n.withdrawals.AwaitOwners(ctx)
 				_, _ = n.releaser.Reap(ctx, "") // what it misses counts as running
@@ -179,7 +179,7 @@ func (n *node) openEntry(_ context.Context, p *part) error {
 
 // prepareReturn lets this host give up the addresses that others have got during its absence.
 func (n *node) prepareReturn(p *part) {
-	r := &joining.Return{Host: n.entry.Host}
+	r := &join.Return{Host: n.entry.Host}
 	p.loop(enter, "replace revoked addresses", r.Replace)
 	if n.cfg.Ephemeral == 0 {
 		return

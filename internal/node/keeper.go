@@ -4,7 +4,7 @@ import (
 	"context"
 	"os"
 
-	"weave.example/weave/internal/node/keeper"
+	"weave.example/weave/internal/node/wiring/keeper"
 	"weave.example/weave/internal/util/failure"
 )
 

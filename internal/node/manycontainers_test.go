@@ -11,11 +11,11 @@ import (
 	"testing"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/cluster"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/datapath"
-	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/node/dataplane"
+	"weave.example/weave/internal/node/dataplane/datapath"
 	"weave.example/weave/internal/node/nodetest"
-	"weave.example/weave/internal/node/paths"
 	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/internal/testing/area"
 	"weave.example/weave/peer"
@@ -35,7 +35,7 @@ func newManyNode(tb testing.TB) *node {
 		return t, err
 	}
 	n := &node{host: b.Kernel, store: b.Store, records: b.Records, ports: b.Ports, log: nodetest.Quiet, dp: &datapath.Dataplane{}}
-	n.memory = mesh.Memory{Name: peer.Name{2, 1}, Identity: peer.IdentityFromSeed([peer.KeyLen]byte{1})}
+	n.memory = cluster.Memory{Name: peer.Name{2, 1}, Identity: peer.IdentityFromSeed([peer.KeyLen]byte{1})}
 	n.cfg.Paths.Run = tb.TempDir()
 	n.cfg.MTU = 1376
 	var err error
@@ -44,8 +44,8 @@ func newManyNode(tb testing.TB) *node {
 	}
 	n.cfg.Names.Domain, n.cfg.Names.Listen = "weave.local", netip.MustParseAddrPort("127.0.0.1:0")
 	n.mesh = nodetest.Mesh()
-	n.secrets = &mesh.Secrets{}
-	n.sessions = &paths.SessionLoop{DP: n.dp}
+	n.secrets = &cluster.Secrets{}
+	n.sessions = &dataplane.SessionLoop{DP: n.dp}
 	for _, open := range []func(context.Context, *part) error{
 		n.openResidents, n.openAddresses, n.openCatalogue, n.openHealth, n.openClients, n.openSingles, n.openNames, n.openNaming, n.openSubnets,
 		n.openPolicy, n.openAttach, n.openWithdrawals, n.openDocker, n.openEndpoints, n.openContainers,

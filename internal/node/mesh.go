@@ -7,10 +7,10 @@ import (
 	"os"
 	"strconv"
 
-	"weave.example/weave/internal/node/coreloop"
-	"weave.example/weave/internal/node/datapath"
-	"weave.example/weave/internal/node/mesh"
-	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/internal/node/cluster"
+	"weave.example/weave/internal/node/cluster/coreloop"
+	"weave.example/weave/internal/node/dataplane/datapath"
+	"weave.example/weave/internal/util/queue"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/control"
 )
@@ -20,9 +20,9 @@ func (n *node) openControl(ctx context.Context, p *part) error {
 	if err := n.listenTCP(ctx); err != nil {
 		return err
 	}
-	n.mesh = &mesh.Mesh{
+	n.mesh = &cluster.Mesh{
 		Mesh: peer.NewMesh(n.meshConfig()), Transport: n.transport, Store: n.store, Sessions: n.sessions, Cluster: n.cfg.KeepPasswords,
-		Log: n.log.With("part", "mesh"), In: make(chan peer.Input, 256), Events: make(chan control.Event, 256), Refused: mesh.RefusedLog{},
+		Log: n.log.With("part", "mesh"), In: make(chan peer.Input, 256), Events: make(chan control.Event, 256), Refused: cluster.RefusedLog{},
 		Entry: func(ctx context.Context) ([]string, bool) { return n.entry.Await(ctx) },
 	}
 	if n.isNewcomer() {
@@ -98,7 +98,7 @@ func (n *node) meshConfig() peer.Config {
 func (n *node) listenTCP(ctx context.Context) error {
 	var err error
 	n.transport, err = control.New(control.Config{
-		Private: n.memory.Identity.X25519Private(), PSKs: mesh.PSKsOf(n.memory.Secrets),
+		Private: n.memory.Identity.X25519Private(), PSKs: cluster.PSKsOf(n.memory.Secrets),
 		Port: uint16(n.cfg.Port), Source: n.cfg.Host, Log: n.log.With("part", "control"),
 		Data: n.receiveStream, Grant: n.grant, Take: func(answer []byte) { n.secrets.Take(ctx, answer) },
 		Answered: func(target string) { queue.Offer[peer.Input](n.mesh.In, peer.DialAnswered{Address: target}) },
@@ -135,4 +135,6 @@ func (n *node) sendStream(conn uint64, msg []byte) {
 }
 
 // addresses returns the source of the addresses at which peers can reach this host.
-func (n *node) addresses() mesh.HostAddresses { return mesh.HostAddresses{Cfg: n.cfg, Log: n.log} }
+func (n *node) addresses() cluster.HostAddresses {
+	return cluster.HostAddresses{Cfg: n.cfg, Log: n.log}
+}

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
-	"weave.example/weave/internal/node/datapath"
+	"weave.example/weave/internal/node/dataplane/datapath"
 	"weave.example/weave/peer/session"
 	"weave.example/weave/peer/wire"
 	"weave.example/weave/stack"

@@ -11,16 +11,13 @@ import (
 
 	"weave.example/weave/dns/single"
 	"weave.example/weave/internal/directory"
-	"weave.example/weave/internal/node/attach"
-	"weave.example/weave/internal/node/keeper"
+	"weave.example/weave/internal/node/drivers/podman"
+	"weave.example/weave/internal/node/inventory"
 	"weave.example/weave/internal/node/names"
-	"weave.example/weave/internal/node/naming"
-	"weave.example/weave/internal/node/podman"
-	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/node/records"
-	"weave.example/weave/internal/node/resolver"
-	"weave.example/weave/internal/node/rootless"
-	"weave.example/weave/internal/node/singles"
+	"weave.example/weave/internal/node/policies"
+	"weave.example/weave/internal/node/wiring/keeper"
+	"weave.example/weave/internal/node/wiring/ports"
+	"weave.example/weave/internal/node/wiring/rootless"
 	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
@@ -78,22 +75,22 @@ func (n *node) openNames(ctx context.Context, p *part) (err error) {
 
 // openSingles opens the claims to services that run on one host only.
 func (n *node) openSingles(_ context.Context, p *part) error {
-	n.singles = singles.OpenSingles(n.store, n.mesh, n.log.With("part", "names"))
+	n.singles = names.OpenSingles(n.store, n.mesh, n.log.With("part", "names"))
 	p.loop(decide, "keep services single", n.singles.Run)
 	return nil
 }
 
 // openNaming opens the parts that decide which names a container has, and the roster that lists them for the policy.
 func (n *node) openNaming(_ context.Context, p *part) error {
-	n.claims = singles.NewClaims(singles.ClaimsConfig{
+	n.claims = names.NewClaims(names.ClaimsConfig{
 		Loop: n.singles, Names: n.names, Records: n.records, Residents: n.residents, Ports: n.ports, Networks: n.networks,
 		Engines: n.engines, Projects: n.known.Projects, Log: n.log,
 	})
-	n.naming = &naming.Registrar{
+	n.naming = &names.Registrar{
 		Cfg: n.cfg, Records: n.records, Residents: n.residents, Ports: n.ports, Bridge: n.bridge, Names: n.names, Health: n.health,
 		Singles: n.claims, Log: n.log,
 	}
-	n.roster = &attach.Roster{Ports: n.ports, Records: n.records, Residents: n.residents, Names: n.names, NamesOf: n.naming.Of, StateOf: n.stateOf}
+	n.roster = &policies.Roster{Ports: n.ports, Records: n.records, Residents: n.residents, Names: n.names, NamesOf: n.naming.Of, StateOf: n.stateOf}
 	if n.names == nil {
 		return nil
 	}
@@ -129,9 +126,9 @@ func (n *node) stateOf(id string) string {
 
 // openResolver takes the DNS queries of containers over from the previous daemon, and serves names in each segment.
 func (n *node) openResolver(_ context.Context, p *part) error {
-	r := resolver.NewResolver(resolver.ResolverConfig{
+	r := names.NewResolver(names.ResolverConfig{
 		Cfg: n.cfg.Names, Records: n.records, Ports: n.ports, Networks: n.networks, Names: n.names, Claims: n.singles.Claims,
-		Engines: []resolver.Engine{
+		Engines: []names.Engine{
 			{LocalNames: n.docker, Server: runtime.DockerResolver()},
 			{LocalNames: podman.LocalNames{Rootless: n.cfg.Rootless}, Domain: runtime.PodmanDomain},
 		},
@@ -176,7 +173,7 @@ func (n *node) mayResolve(segment uint16, client, a netip.Addr) bool {
 
 // exposedAround reports whether the host is exposed in the separate network that has an address.
 func (n *node) exposedAround(a netip.Addr) bool {
-	exposed := n.records.HostAddresses(func(i records.HostInterface) bool { return i.Segment != 0 && i.Exposed })
+	exposed := n.records.HostAddresses(func(i inventory.HostInterface) bool { return i.Segment != 0 && i.Exposed })
 	return slices.ContainsFunc(exposed, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 

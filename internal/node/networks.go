@@ -5,10 +5,9 @@ import (
 	"net/netip"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/members"
-	networkloop "weave.example/weave/internal/node/networks"
-	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/node/subnets"
+	"weave.example/weave/internal/node/addresses"
+	"weave.example/weave/internal/node/addresses/members"
+	"weave.example/weave/internal/node/wiring/ports"
 	"weave.example/weave/ipam"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/networks"
@@ -17,7 +16,7 @@ import (
 // openCatalogue opens the catalogue of networks, which all hosts share, and the table of their members.
 func (n *node) openCatalogue(_ context.Context, p *part) error {
 	cfg := networks.Config{Range: n.cfg.Addresses.Range, Shared: n.cfg.Addresses.DefaultSubnet}
-	n.catalogue = networkloop.OpenCatalogue(cfg, n.store, n.mesh, n.sessions, n.log.With("part", "networks"))
+	n.catalogue = addresses.OpenCatalogue(cfg, n.store, n.mesh, n.sessions, n.log.With("part", "networks"))
 	n.networks = &ports.Networks{Catalogue: n.catalogue, Ports: n.ports, Check: n.checkBypass}
 	n.catalogue.AddOccupants(n.networks.Occupants)
 	n.catalogue.AddOccupants(n.hostOccupants)
@@ -47,7 +46,7 @@ func (n *node) checkBypass(c networks.Network) error {
 	if n.bridge == nil {
 		return nil
 	}
-	return networkloop.CheckBypass(c, n.bridge.Refusals)
+	return addresses.CheckBypass(c, n.bridge.Refusals)
 }
 
 // hostOccupants returns the networks that the host itself is in.
@@ -60,7 +59,7 @@ func (n *node) hostOccupants() (all []networks.Occupant) {
 
 // openSubnets opens the allocation of addresses in networks.
 func (n *node) openSubnets(_ context.Context, p *part) error {
-	n.subnets = &subnets.Subnets{
+	n.subnets = &addresses.Subnets{
 		Range: n.cfg.Addresses.Range, Addresses: n.ipam, Refresh: n.ipam.Refresh, Endpoints: n.addressUsers, Log: n.log.With("part", "networks"),
 		Reserved: func(a netip.Addr) bool { return n.clients.Seated(a) || n.catalogue.List().Reserves(a) },
 		Gateway:  func(a netip.Addr) bool { return n.catalogue.List().IsGateway(a) },

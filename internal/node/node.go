@@ -20,40 +20,27 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/server"
-	"weave.example/weave/internal/node/allocator"
+	"weave.example/weave/internal/node/access"
+	"weave.example/weave/internal/node/access/clients"
+	"weave.example/weave/internal/node/addresses"
+	"weave.example/weave/internal/node/addresses/members"
 	"weave.example/weave/internal/node/attach"
-	"weave.example/weave/internal/node/calls"
-	clientloop "weave.example/weave/internal/node/clients"
+	"weave.example/weave/internal/node/cluster"
+	"weave.example/weave/internal/node/cluster/calls"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/containers"
-	"weave.example/weave/internal/node/datapath"
-	"weave.example/weave/internal/node/docker"
-	"weave.example/weave/internal/node/endpoints"
-	"weave.example/weave/internal/node/engines"
-	"weave.example/weave/internal/node/expose"
-	"weave.example/weave/internal/node/grants"
-	"weave.example/weave/internal/node/health"
-	"weave.example/weave/internal/node/hostnet"
-	"weave.example/weave/internal/node/joining"
-	"weave.example/weave/internal/node/keeper"
-	"weave.example/weave/internal/node/members"
-	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/node/dataplane"
+	"weave.example/weave/internal/node/dataplane/datapath"
+	"weave.example/weave/internal/node/drivers"
+	"weave.example/weave/internal/node/drivers/docker"
+	"weave.example/weave/internal/node/inventory"
+	"weave.example/weave/internal/node/join"
 	"weave.example/weave/internal/node/names"
-	"weave.example/weave/internal/node/naming"
-	networkloop "weave.example/weave/internal/node/networks"
-	"weave.example/weave/internal/node/paths"
-	"weave.example/weave/internal/node/podpolicies"
+	"weave.example/weave/internal/node/observe"
 	"weave.example/weave/internal/node/policies"
-	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/node/records"
-	"weave.example/weave/internal/node/residents"
-	"weave.example/weave/internal/node/rootless"
-	"weave.example/weave/internal/node/services"
-	"weave.example/weave/internal/node/singles"
-	"weave.example/weave/internal/node/subnets"
-	"weave.example/weave/internal/node/survey"
-	"weave.example/weave/internal/node/targets"
-	"weave.example/weave/internal/node/withdrawals"
+	"weave.example/weave/internal/node/wiring"
+	"weave.example/weave/internal/node/wiring/keeper"
+	"weave.example/weave/internal/node/wiring/ports"
+	"weave.example/weave/internal/node/wiring/rootless"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/resident"
@@ -73,7 +60,7 @@ type node struct {
 	failures *failure.Board // of log
 
 	store  *store.Store
-	memory mesh.Memory
+	memory cluster.Memory
 	found  *checkpoint // the state to return to if a part cannot be opened; nil once all are open
 
 	keeper    *keeper.Keeper
@@ -85,52 +72,52 @@ type node struct {
 	presence  *rootless.Presence // the host's TCP/IP stack; nil with root
 	dp        *datapath.Dataplane
 	pins      link.Pins // of the data plane's sockets
-	sessions  *paths.SessionLoop
+	sessions  *dataplane.SessionLoop
 	transport *control.Transport
-	mesh      *mesh.Mesh
-	secrets   *mesh.Secrets
+	mesh      *cluster.Mesh
+	secrets   *cluster.Secrets
 	calls     *calls.Calls
-	door      *mesh.Door // nil unless this host is a newcomer
-	join      *join      // nil unless it uses a new invitation
-	entry     *joining.Entry
+	door      *cluster.Door // nil unless this host is a newcomer
+	join      *invitation   // nil unless it uses a new invitation
+	entry     *join.Entry
 
-	records   *records.Records
-	residents *residents.Residents
-	engines   engines.Engines
+	records   *inventory.Records
+	residents *inventory.Residents
+	engines   inventory.Engines
 	ports     *ports.Ports
-	ipam      *allocator.Allocator // nil if addresses are not allocated
-	catalogue *networkloop.Catalogue
+	ipam      *addresses.Allocator // nil if addresses are not allocated
+	catalogue *addresses.Catalogue
 	networks  *ports.Networks
 	known     *members.Table
-	health    *health.HealthMonitor
-	names     *names.Server    // nil if names are not served
-	singles   *singles.Singles // likewise
-	claims    *singles.Claims
-	naming    *naming.Registrar
-	clients   *clientloop.Catalogue
-	subnets   *subnets.Subnets // nil if addresses are not allocated
-	roster    *attach.Roster
-	pods      *podpolicies.PodEnforcer // nil unless Kubernetes network policies are enforced
+	health    *names.HealthMonitor
+	names     *names.Server  // nil if names are not served
+	singles   *names.Singles // likewise
+	claims    *names.Claims
+	naming    *names.Registrar
+	clients   *clients.Catalogue
+	subnets   *addresses.Subnets // nil if addresses are not allocated
+	roster    *policies.Roster
+	pods      *policies.PodEnforcer // nil unless Kubernetes network policies are enforced
 	policy    *policies.Enforcer
 	judge     policies.Judge
-	grants    *grants.Granter
+	grants    *attach.Granter
 
 	sequence    *attach.Sequence
 	ways        *attach.Ways
 	releaser    *attach.Releaser
-	targets     *targets.Finder
-	withdrawals *withdrawals.Withdrawals
+	targets     *attach.Finder
+	withdrawals *attach.Withdrawals
 	docker      *docker.Part
-	hostStack   hostnet.Stack
-	memberships expose.Saved // for the exposure
-	exposure    *expose.Exposure
-	services    *services.Services
-	endpoints   *endpoints.Endpoints
-	verbs       *containers.Verbs
-	watcher     *containers.Watcher
-	tunnels     *clientloop.Gateway
+	hostStack   wiring.Stack
+	memberships access.Saved // for the exposure
+	exposure    *access.Exposure
+	services    *access.Services
+	endpoints   *drivers.Endpoints
+	verbs       *drivers.Verbs
+	watcher     *drivers.Watcher
+	tunnels     *clients.Gateway
 	locals      func() []netip.Prefix // see netlink.Host.Locals; nil without root
-	survey      *survey.Survey
+	survey      *observe.Survey
 
 	ready, resetting, leaving, restoring atomic.Bool
 	stop                                 context.CancelFunc
@@ -251,14 +238,14 @@ func RunWith(ctx context.Context, cfg config.Config, guest Guest) error {
 		return err
 	}
 	n.found = nil
-	mesh.BeginRun(n.store, n.cfg)
+	cluster.BeginRun(n.store, n.cfg)
 	if err := n.run(ctx); err != nil {
 		return err
 	}
 	if !n.dismantled() {
 		n.sessions.Resign()
 	}
-	mesh.EndRun(n.store)
+	cluster.EndRun(n.store)
 	if n.restoring.Load() {
 		return errRestored
 	}

@@ -9,13 +9,13 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/left"
+	"weave.example/weave/internal/node/attach"
+	"weave.example/weave/internal/node/cluster"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/keeper"
-	"weave.example/weave/internal/node/links"
-	"weave.example/weave/internal/node/mesh"
-	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/node/rootless"
-	"weave.example/weave/internal/node/withdrawals"
+	"weave.example/weave/internal/node/dataplane"
+	"weave.example/weave/internal/node/wiring/keeper"
+	"weave.example/weave/internal/node/wiring/ports"
+	"weave.example/weave/internal/node/wiring/rootless"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/runtime/netlink"
 )
@@ -26,11 +26,11 @@ import (
 func Reset(ctx context.Context, stateDir, runDir string, rootless bool) error {
 	state := config.Paths{State: stateDir}.Store()
 	keeper.Release(runDir)
-	withdrawals.NoteOfflineReset(state, runDir)
+	attach.NoteOfflineReset(state, runDir)
 	var kept error // a container that refuses must not keep the user from a reset
 	if rootless {
 		kept = removeTaps(ctx, state)
-	} else if err := resetHost(links.InterfacesOf(stateDir), config.Paths{Run: runDir}); err != nil {
+	} else if err := resetHost(dataplane.InterfacesOf(stateDir), config.Paths{Run: runDir}); err != nil {
 		return err
 	}
 	if err := errors.Join(store.Remove(state), left.ForgetResidents(runDir)); err != nil {
@@ -42,7 +42,7 @@ func Reset(ctx context.Context, stateDir, runDir string, rootless bool) error {
 	return kept
 }
 
-func resetHost(names links.Interfaces, paths config.Paths) error {
+func resetHost(names dataplane.Interfaces, paths config.Paths) error {
 	h, err := netlink.Open(netlink.Config{Bridge: names.Bridge, Uplink: names.Tap, Tunnels: paths.Tunnels(), Segments: paths.Segments()}, nil)
 	if err != nil {
 		return err
@@ -78,7 +78,7 @@ func ReadBackup(r io.Reader) (State, error) { return store.ReadBackup(r) }
 func Restore(stateDir string, backup State) (api.Restored, error) {
 	path := config.Paths{State: stateDir}.Store()
 	present, _ := store.Peek(path) // it may be missing or damaged
-	restored, saves := mesh.Restore(backup, present)
+	restored, saves := cluster.Restore(backup, present)
 	return restored, store.Restore(path, backup, saves)
 }
 
@@ -91,16 +91,16 @@ func HasUsableState(stateDir string) bool {
 // RestoredWithout reports whether the state stems from a backup, and has not joined with the invitation. A daemon may have it open.
 func RestoredWithout(stateDir, invitation string) bool {
 	state, _ := store.Peek(config.Paths{State: stateDir}.Store()) // an unreadable one counts as not restored
-	return mesh.RestoredWithout(state, invitation)
+	return cluster.RestoredWithout(state, invitation)
 }
 
 // JoinedWith reports whether the state has completed a join with the invitation.
 func JoinedWith(stateDir, invitation string) bool {
 	state, _ := store.Peek(config.Paths{State: stateDir}.Store()) // it may be missing
-	return mesh.JoinedWith(state, invitation)
+	return cluster.JoinedWith(state, invitation)
 }
 
-// LastMachine describes the machine on which the state last ran, even while a daemon has it open. See mesh.LastMachine.
+// LastMachine describes the machine on which the state last ran, even while a daemon has it open. See cluster.LastMachine.
 func LastMachine(stateDir string) (macs []string, otherSystem bool) {
-	return mesh.LastMachine(config.Paths{State: stateDir}.Store())
+	return cluster.LastMachine(config.Paths{State: stateDir}.Store())
 }

@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/mesh"
-	"weave.example/weave/internal/node/paths"
+	"weave.example/weave/internal/node/cluster"
+	"weave.example/weave/internal/node/dataplane"
 	"weave.example/weave/peer"
 )
 
@@ -54,16 +54,16 @@ func (n *node) describeLinks(v *peer.View, nicks map[peer.Name]string) []api.Lin
 // isChosen reports whether a link takes a detour without any fault: it is faster, or --no-discovery asks for it.
 func isChosen(v *peer.View, l api.Link) bool {
 	connected := func(n peer.Neighbour) bool { return n.Name.String() == l.Peer }
-	return l.Path == "relayed" && (l.Reason == paths.TextSlower || v.NoDiscovery && !slices.ContainsFunc(v.Neighbours, connected))
+	return l.Path == "relayed" && (l.Reason == dataplane.TextSlower || v.NoDiscovery && !slices.ContainsFunc(v.Neighbours, connected))
 }
 
 // pathRemedy returns the remedy for the Trouble of a link to a peer, or "".
 func pathRemedy(v *peer.View, to peer.Name, l api.Link) string {
 	p := v.Peer(to)
 	switch {
-	case p == nil || l.Reason == paths.TextSlower:
+	case p == nil || l.Reason == dataplane.TextSlower:
 		return ""
-	case l.Reason == paths.TextSilent:
+	case l.Reason == dataplane.TextSilent:
 		return "check that weave runs on " + l.Label()
 	case l.Path == api.PathKernel || l.Path == "direct":
 		return "look for congestion or a faulty line between the hosts"
@@ -89,7 +89,7 @@ func dialledLink(v *peer.View, c peer.ConnView, nickname string) api.Link {
 	_, port, _ := net.SplitHostPort(c.Address) // the mesh has checked it
 	switch {
 	case c.Cause.Refused():
-		l.Problem = c.Address + " " + mesh.RefusalText(c.Cause, mesh.TargetAt(v, c.Address))
+		l.Problem = c.Address + " " + cluster.RefusalText(c.Cause, cluster.TargetAt(v, c.Address))
 	case c.Cause == peer.CauseUnresolved:
 		l.Remedy = "correct the name, or remove it with 'weave forget'"
 	case c.Cause == "": // the reason is weave's own, or the other host's

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/paths"
+	"weave.example/weave/internal/node/dataplane"
 	"weave.example/weave/peer"
 )
 
@@ -30,7 +30,7 @@ func TestLinksInPlainWords(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
-	remedy(paths.TextSlower, "")
+	remedy(dataplane.TextSlower, "")
 	remedy("no answer", "open UDP port 7000 between the hosts")
 	v.Connections = []peer.ConnView{{Expected: alive, Reason: "timeout"}}
 	remedy("no answer", "open TCP and UDP port 7000 between the hosts")
@@ -43,7 +43,7 @@ func TestChosenDetoursAreNoProblem(t *testing.T) {
 		reason string
 		want   bool
 	}{
-		{peer.View{}, paths.TextSlower, true},
+		{peer.View{}, dataplane.TextSlower, true},
 		{peer.View{}, "no address known", false},
 		{peer.View{NoDiscovery: true}, "no address known", true},
 		{peer.View{NoDiscovery: true, Neighbours: []peer.Neighbour{neighbour}}, "no answer by UDP at 1 address", false},

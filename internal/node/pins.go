@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/util/failure"
+	"weave.example/weave/internal/util/queue"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/peer/link"
 	"weave.example/weave/runtime"

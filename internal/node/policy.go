@@ -7,7 +7,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/podpolicies"
 	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/peer/clients"
@@ -63,7 +62,7 @@ func (n *node) onChange(f func(ownerIDs ...string)) {
 
 // openPods opens the enforcement of Kubernetes network policies.
 func (n *node) openPods(_ context.Context, p *part) (err error) {
-	if n.pods, err = podpolicies.OpenPods(n.bridge, n.cfg.Pods.API, n.cfg.Pods.Node, n.log.With("part", "network policies")); err != nil {
+	if n.pods, err = policies.OpenPods(n.bridge, n.cfg.Pods.API, n.cfg.Pods.Node, n.log.With("part", "network policies")); err != nil {
 		return err
 	}
 	n.bridge.ExpectPodPolicies()
@@ -74,7 +73,7 @@ func (n *node) openPods(_ context.Context, p *part) (err error) {
 		n.pods.Restore(pod)
 	}
 	p.loop(decide, "follow Kubernetes network policies", n.pods.Run)
-	p.operations, p.describe, p.metrics = n.pods.Operations(), n.pods.Describe, []prometheus.Collector{podpolicies.PodMetrics{Loop: n.pods}}
+	p.operations, p.describe, p.metrics = n.pods.Operations(), n.pods.Describe, []prometheus.Collector{policies.PodMetrics{Loop: n.pods}}
 	return nil
 }
 

@@ -4,9 +4,9 @@ import (
 	"context"
 	"net/netip"
 
-	"weave.example/weave/internal/node/links"
-	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/node/rootless"
+	"weave.example/weave/internal/node/dataplane"
+	"weave.example/weave/internal/node/wiring/ports"
+	"weave.example/weave/internal/node/wiring/rootless"
 	"weave.example/weave/tun"
 )
 
@@ -21,7 +21,7 @@ func (n *node) openPorts(ctx context.Context, p *part) (err error) {
 		cfg.Persistent = true
 		cfg.Segments = &ports.Bridges{
 			Host: n.bridge, Data: n.dp,
-			Tap: tun.Config{Name: links.TapName, Queues: n.cfg.TapQueues(), Backend: n.tap.Backend()},
+			Tap: tun.Config{Name: dataplane.TapName, Queues: n.cfg.TapQueues(), Backend: n.tap.Backend()},
 		}
 	}
 	defer n.closeTaps()

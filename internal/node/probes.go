@@ -13,7 +13,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/server"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/docker"
+	"weave.example/weave/internal/node/drivers/docker"
 	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/peer/link"
 )

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/node/engines"
+	"weave.example/weave/internal/node/inventory"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 )
@@ -19,7 +19,7 @@ func TestRemovalEndsNamesWithoutRecord(t *testing.T) {
 	if err := n.names.Register(t.Context(), id, []string{"app.weave.local"}, []netip.Prefix{netip.MustParsePrefix("10.32.0.2/12")}); err != nil {
 		t.Fatal(err)
 	}
-	n.watcher.Event(new(engines.Engine), runtime.Event{ID: id, Change: runtime.Removed})
+	n.watcher.Event(new(inventory.Engine), runtime.Event{ID: id, Change: runtime.Removed})
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	if !wait.Until(ctx, time.Millisecond, func() bool { return len(n.names.Registered(id)) == 0 }) {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/node/cluster"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/util/ticker"
 )
@@ -20,7 +20,7 @@ func (n *node) openStore(_ context.Context, p *part) (err error) {
 	if n.store, err = store.OpenAs(n.cfg.Paths.Store(), api.Version); err != nil {
 		return err
 	}
-	aborted := mesh.AbortJoin(n.store)
+	aborted := cluster.AbortJoin(n.store)
 	n.found = &checkpoint{absent: absent, records: n.store.List("")}
 	p.loop(decide, "watch the disk", n.watchDisk)
 	p.operations = []api.Handler{

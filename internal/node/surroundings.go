@@ -9,7 +9,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/links"
+	"weave.example/weave/internal/node/dataplane"
 	"weave.example/weave/runtime/networks"
 )
 
@@ -27,7 +27,7 @@ func (n *node) openPassage(_ context.Context, p *part) error {
 }
 
 // BridgeOf returns the name of the bridge of root's daemon with a state directory. It may be running.
-func BridgeOf(stateDir string) string { return links.InterfacesOf(stateDir).Bridge }
+func BridgeOf(stateDir string) string { return dataplane.InterfacesOf(stateDir).Bridge }
 
 // openOverlaps reports the host's routes and its engines' networks that overlap the range.
 func (n *node) openOverlaps(_ context.Context, p *part) error {

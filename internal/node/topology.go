@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/paths"
+	"weave.example/weave/internal/node/dataplane"
 	"weave.example/weave/internal/view/render"
 	"weave.example/weave/peer"
 )
@@ -26,7 +26,7 @@ func (n *node) describeMesh(_ context.Context, d *api.Description) {
 		}
 	}
 	if n.sessions.Short() {
-		d.AddProblems(api.ProblemProcessor, paths.TextShort)
+		d.AddProblems(api.ProblemProcessor, dataplane.TextShort)
 	}
 	d.AddProblems(api.ProblemPassword, n.secrets.Warnings()...)
 	d.Reachable, d.Links, d.Router.TrustedSubnets = len(v.Peers), n.describeLinks(v, nicks), api.Texts(n.cfg.TrustedSubnets)
@@ -66,7 +66,7 @@ func (n *node) describeConnections(m *api.Mesh, v *peer.View, nicks map[peer.Nam
 	carried := n.mesh.Carried()
 	for _, name := range slices.SortedFunc(maps.Keys(carried), peer.Name.Compare) {
 		if carried[name] && v.Peer(name) == nil {
-			m.Paths = append(m.Paths, api.Path{Name: name.String(), NickName: n.sessions.Fast.Carried.Nickname(name), Kind: api.PathKernel, Reason: paths.TextSilent})
+			m.Paths = append(m.Paths, api.Path{Name: name.String(), NickName: n.sessions.Fast.Carried.Nickname(name), Kind: api.PathKernel, Reason: dataplane.TextSilent})
 		}
 	}
 }

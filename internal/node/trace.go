@@ -6,7 +6,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/trace"
+	"weave.example/weave/internal/node/observe/trace"
 )
 
 // openTrace lets this host trace packets, and serve the ends of other hosts' traces.
@@ -27,7 +27,7 @@ func (n *node) openTrace(_ context.Context, p *part) error {
 	return nil
 }
 
-// findRunning is targets.Finder.ListRunning with the networks that Docker's containers have lost.
+// findRunning is attach.Finder.ListRunning with the networks that Docker's containers have lost.
 func (n *node) findRunning(ctx context.Context, text string) api.RunningContainers {
 	found := n.targets.ListRunning(ctx, text)
 	for i, c := range found.Containers {

@@ -7,13 +7,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/calls"
-	"weave.example/weave/internal/node/capture"
-	"weave.example/weave/internal/node/flows"
-	"weave.example/weave/internal/node/hosts"
-	networkloop "weave.example/weave/internal/node/networks"
-	"weave.example/weave/internal/node/status"
-	"weave.example/weave/internal/node/survey"
+	"weave.example/weave/internal/node/addresses"
+	"weave.example/weave/internal/node/cluster/calls"
+	"weave.example/weave/internal/node/join"
+	"weave.example/weave/internal/node/observe"
+	"weave.example/weave/internal/node/observe/capture"
+	"weave.example/weave/internal/node/observe/flows"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
 )
@@ -44,15 +43,15 @@ func (n *node) describeAlone(ctx context.Context, scope api.Scope) *api.Descript
 
 // openStatus opens the status, the report and the metrics of health.
 func (n *node) openStatus(_ context.Context, p *part) error {
-	all := status.AllHosts{Calls: n.calls, Members: n.hosts}
-	p.operations = append(status.StatusOperations(n.describeAlone), api.GetParts.By(all.Parts))
-	p.metrics = []prometheus.Collector{status.HealthMetrics(n.describeAlone)}
+	all := observe.AllHosts{Calls: n.calls, Members: n.hosts}
+	p.operations = append(observe.StatusOperations(n.describeAlone), api.GetParts.By(all.Parts))
+	p.metrics = []prometheus.Collector{observe.HealthMetrics(n.describeAlone)}
 	return nil
 }
 
 // openSurvey lets this host survey the network, and answer the surveys of others.
 func (n *node) openSurvey(_ context.Context, p *part) error {
-	host := survey.SurveyConfig{
+	host := observe.SurveyConfig{
 		Calls: n.calls, View: n.mesh.View.Load, Count: n.count, Members: n.rangeOwners, Announced: n.announced,
 		Describe:  func(ctx context.Context) api.Host { return n.describe(ctx, api.WithContainers).Host() },
 		Catalogue: n.surveyCatalogue,
@@ -61,7 +60,7 @@ func (n *node) openSurvey(_ context.Context, p *part) error {
 	if n.bridge != nil {
 		host.Meter = n.bridge.Meter
 	}
-	n.survey = survey.NewSurvey(host)
+	n.survey = observe.NewSurvey(host)
 	n.mesh.WatchView(n.survey.ViewChanged)
 	n.onChange(func(...string) { n.survey.Changed() })
 	p.loop(answer, "note lost hosts", n.survey.Run)
@@ -71,7 +70,7 @@ func (n *node) openSurvey(_ context.Context, p *part) error {
 
 // openHosts lets this host list and remove hosts, and change the password of all.
 func (n *node) openHosts(_ context.Context, p *part) error {
-	p.operations = (&hosts.Hosts{Mesh: n.mesh, Secrets: n.secrets, Calls: n.calls, Address: n.addresses().Likeliest, Survey: n.survey.Survey}).Operations()
+	p.operations = (&join.Hosts{Mesh: n.mesh, Secrets: n.secrets, Calls: n.calls, Address: n.addresses().Likeliest, Survey: n.survey.Survey}).Operations()
 	return nil
 }
 
@@ -84,7 +83,7 @@ func (n *node) surveyCatalogue() api.Catalogue {
 			c.Networks[i].Segment = net.Segment
 		}
 		if one.Problem != "" {
-			c.Networks[i].Problem += networkloop.ConflictRemedy
+			c.Networks[i].Problem += addresses.ConflictRemedy
 		}
 	}
 	return c
@@ -104,24 +103,24 @@ func (n *node) announced(_ context.Context, host peer.Name) (all []api.Interface
 }
 
 // count reads the counters of containers, peers and clients.
-func (n *node) count() survey.Counts {
-	counts := survey.Counts{}
+func (n *node) count() observe.Counts {
+	counts := observe.Counts{}
 	for p, t := range n.ports.Traffic() {
-		counts[survey.Counter{Container: p.OwnerID(), Segment: p.Segment}] = t
+		counts[observe.Counter{Container: p.OwnerID(), Segment: p.Segment}] = t
 	}
 	for r := range n.dp.Table.Load().Remotes.All() {
-		counts[survey.Counter{Peer: r.Name.String()}] = runtime.Traffic{Sent: r.Sent.Bytes.Load(), Received: r.Received.Bytes.Load()}
+		counts[observe.Counter{Peer: r.Name.String()}] = runtime.Traffic{Sent: r.Sent.Bytes.Load(), Received: r.Received.Bytes.Load()}
 	}
 	if n.bridge != nil {
 		metered := n.bridge.Metered()
 		for name, r := range n.sessions.Reports.Read() {
 			if r.Kernel.IsValid() && metered != nil {
-				counts[survey.Counter{Peer: name.String(), Kernel: true}] = r.KernelTraffic(metered)
+				counts[observe.Counter{Peer: name.String(), Kernel: true}] = r.KernelTraffic(metered)
 			}
 		}
 	}
 	for name, t := range n.clients.Traffic() {
-		counts[survey.Counter{Client: name}] = t
+		counts[observe.Counter{Client: name}] = t
 	}
 	return counts
 }

@@ -12,9 +12,9 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/attach"
+	"weave.example/weave/internal/node/inventory"
 	"weave.example/weave/internal/node/nodetest"
-	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/node/wiring/ports"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
@@ -107,7 +107,7 @@ func byLease(ctx context.Context, n *node) error {
 // leased is byLease for a container that the daemon knows already.
 func leased(ctx context.Context, n *node) error {
 	c := wayContainer()
-	n.records.Update(c.ID, func(r *records.Record) { r.Identify(c) })
+	n.records.Update(c.ID, func(r *inventory.Record) { r.Identify(c) })
 	return byLease(ctx, n)
 }
 

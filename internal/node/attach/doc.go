@@ -14,7 +14,7 @@
 // ways.go has all ways in for containers, and says what each passes to the sequence. Package expose does the same for the host. The Releaser is
 // the way out. The Roster tells the policy what is attached.
 //
-// All methods but the subscriptions are safe for concurrent use. Callers serialize the changes to one container with records.Records.Hold.
+// All methods but the subscriptions are safe for concurrent use. Callers serialize the changes to one container with inventory.Records.Hold.
 // A caller that cannot wait for that uses Ways.HoldWiring. One that lists the interfaces to take addresses out of use calls
-// allocator.Allocator.Flush, or it would miss those between steps 2 and 4.
+// addresses.Allocator.Flush, or it would miss those between steps 2 and 4.
 package attach

@@ -4,14 +4,13 @@ import (
 	"context"
 	"net/netip"
 
-	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/node/records"
-	"weave.example/weave/internal/node/targets"
+	"weave.example/weave/internal/node/inventory"
+	"weave.example/weave/internal/node/wiring/ports"
 	"weave.example/weave/ipam"
 )
 
 // describe passes an owner's display name and its user-chosen addresses to the allocator. Other hosts show that name.
-func (w *Ways) describe(ctx context.Context, p targets.Location, r records.Record) {
+func (w *Ways) describe(ctx context.Context, p inventory.Location, r inventory.Record) {
 	if w.Addresses == nil {
 		return
 	}
@@ -43,7 +42,7 @@ func (w *Ways) DescribePorts(ctx context.Context, list ...ports.Port) {
 
 // giveUpShared drops a restarting container's addresses that an older container elsewhere also has, as after a merge of
 // networks. FromRange replaces them.
-func (w *Ways) giveUpShared(ctx context.Context, owner string, places records.Places) {
+func (w *Ways) giveUpShared(ctx context.Context, owner string, places inventory.Places) {
 	if w.Addresses == nil {
 		return
 	}

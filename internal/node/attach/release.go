@@ -7,8 +7,8 @@ import (
 	"net/netip"
 	"slices"
 
-	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/node/targets"
+	"weave.example/weave/internal/node/inventory"
+	"weave.example/weave/internal/node/wiring/ports"
 	"weave.example/weave/runtime"
 )
 
@@ -34,7 +34,7 @@ func OpenReleaser(parts Deps) *Releaser {
 func (rl *Releaser) OnRelease(f func(endpoint string)) { rl.onRelease = append(rl.onRelease, f) }
 
 // Detach takes addresses of the default network from a container or namespace. Its interface goes with the last one.
-func (rl *Releaser) Detach(ctx context.Context, at targets.Location, list []netip.Prefix) error {
+func (rl *Releaser) Detach(ctx context.Context, at inventory.Location, list []netip.Prefix) error {
 	switch all := rl.Cfg.Addresses.Dual(list); {
 	case at.Target.ID.IsZero(): // its namespace is gone
 		rl.Ports.ForgetOwner(at.Owner)

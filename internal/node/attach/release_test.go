@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"weave.example/weave/internal/node/nodetest"
-	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/wiring/ports"
 	"weave.example/weave/runtime"
 )
 

@@ -9,8 +9,9 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/allocator"
-	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/addresses"
+	"weave.example/weave/internal/node/policies"
+	"weave.example/weave/internal/node/wiring/ports"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
@@ -23,21 +24,21 @@ const grace = 2 * time.Second
 // A Sequence puts containers, namespaces and the host on networks.
 type Sequence struct {
 	Claims    Claims
-	Allocator *allocator.Allocator // nil if addresses are not allocated
+	Allocator *addresses.Allocator // nil if addresses are not allocated
 	Segments  Segments             // nil if no request has a Network
-	Roster    *Roster
+	Roster    *policies.Roster
 	Policy    Policy
 	Names     Registry
 
 	grants Grants // nil until UseGrants
 }
 
-// Claims is the first step; see singles.Claims.
+// Claims is the first step; see names.Claims.
 type Claims interface {
 	Claim(ctx context.Context, c runtime.Container, segment uint16, late bool) (release func(context.Context), err error)
 }
 
-// Segments admits a new interface to its segment, between the second step and the third; see networks.Catalogue.
+// Segments admits a new interface to its segment, between the second step and the third; see addresses.Catalogue.
 type Segments interface {
 	Occupy(context.Context, networks.Occupant) (segment uint16, done func(), err error)
 }
@@ -47,7 +48,7 @@ type Policy interface {
 	Admit(context.Context, policy.Endpoint) (done func(), err error)
 }
 
-// Grants lets a container use the addresses in its label; see grants.Granter.
+// Grants lets a container use the addresses in its label; see Granter.
 type Grants interface {
 	Expect(context.Context, runtime.Container) (done func(), err error)
 	Settle(context.Context, runtime.Container)
@@ -67,7 +68,7 @@ func (s *Sequence) Allow(ctx context.Context, owner string, allowed []netip.Pref
 	return nil
 }
 
-// Registry is the last step; see naming.Registrar. It adds no name if it fails.
+// Registry is the last step; see names.Registrar. It adds no name if it fails.
 type Registry interface {
 	Register(ctx context.Context, owner string, c *runtime.Container, names []string, addresses []netip.Prefix) error
 }
@@ -133,7 +134,7 @@ func (s *Sequence) Prepare(ctx context.Context, r Request) (*Pending, error) {
 		p.ends = append(p.ends, done)
 	}
 	if !r.Unwired {
-		done, err := s.Policy.Admit(ctx, s.Roster.coming(p.Request))
+		done, err := s.Policy.Admit(ctx, s.Roster.Coming(p.Request.Request, p.Container, p.Names))
 		if err != nil {
 			return nil, p.Abort(ctx, err)
 		}
@@ -143,7 +144,7 @@ func (s *Sequence) Prepare(ctx context.Context, r Request) (*Pending, error) {
 }
 
 // take is the second step. No later one may wait for an address, because a join waits for them before its host gets any.
-func (p *Pending) take(ctx context.Context, from *allocator.Allocator) error {
+func (p *Pending) take(ctx context.Context, from *addresses.Allocator) error {
 	if p.Source == nil && p.Taken == nil {
 		return nil
 	}

@@ -7,10 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"weave.example/weave/internal/node/allocator"
-	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/node/records"
-	"weave.example/weave/internal/node/subnets"
+	"weave.example/weave/internal/node/addresses"
+	"weave.example/weave/internal/node/inventory"
+	"weave.example/weave/internal/node/wiring/ports"
 	"weave.example/weave/ipam"
 )
 
@@ -33,10 +32,10 @@ func (noSource) Free(context.Context) error                   { return nil }
 
 // FromRange takes addresses of the default network in the name of their owner. Take fills the Places.
 type FromRange struct {
-	Allocator *allocator.Allocator // nil if addresses are not allocated
+	Allocator *addresses.Allocator // nil if addresses are not allocated
 	Owner     string
 	Port      string // addresses that are on this interface without a record pass to the owner; may be ""
-	Places    records.Places
+	Places    inventory.Places
 	Dual      func([]netip.Prefix) []netip.Prefix // adds the IPv6 addresses
 
 	fresh []netip.Prefix
@@ -61,7 +60,7 @@ func (s *FromRange) Free(ctx context.Context) error {
 	return nil
 }
 
-// Subnets allocates the addresses of networks; see subnets.Subnets.
+// Subnets allocates the addresses of networks; see addresses.Subnets.
 type Subnets interface {
 	Take(ctx context.Context, d ports.Driver, subnet, part netip.Prefix, want netip.Addr) (netip.Prefix, error)
 	TakeAgain(ctx context.Context, d ports.Driver, subnet, part netip.Prefix, had []netip.Prefix) (netip.Prefix, error)
@@ -122,7 +121,7 @@ func (s *FromSubnets) Free(ctx context.Context) error {
 }
 
 // NameHolders passes the display names for addresses of networks to the allocator, which does not save them.
-func NameHolders(ctx context.Context, to *allocator.Allocator, of *subnets.Subnets, names map[netip.Prefix]string) {
+func NameHolders(ctx context.Context, to *addresses.Allocator, of *addresses.Subnets, names map[netip.Prefix]string) {
 	if of == nil || to == nil || len(names) == 0 {
 		return
 	}

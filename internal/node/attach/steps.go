@@ -8,9 +8,8 @@ import (
 	"strings"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/node/records"
-	"weave.example/weave/internal/node/targets"
+	"weave.example/weave/internal/node/inventory"
+	"weave.example/weave/internal/node/wiring/ports"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 )
@@ -43,7 +42,7 @@ func (w *Ways) stillThere(p ports.Port) Step {
 }
 
 // record saves a container's record. It comes before the interface, which a crash must not leave without its container's labels.
-func (w *Ways) record(id string, r records.Record) Step {
+func (w *Ways) record(id string, r inventory.Record) Step {
 	return func(context.Context) (Undo, error) {
 		was, known := w.Records.Get(id)
 		w.Records.Put(id, r)
@@ -59,7 +58,7 @@ func (w *Ways) record(id string, r records.Record) Step {
 }
 
 // writeFiles updates a container's /etc/hosts and resolv.conf.
-func (w *Ways) writeFiles(c runtime.Container, r records.Record) Step {
+func (w *Ways) writeFiles(c runtime.Container, r inventory.Record) Step {
 	return func(context.Context) (Undo, error) {
 		restore := w.Naming.WriteFiles(c, r)
 		return func(context.Context) error {
@@ -167,7 +166,7 @@ func (w *Ways) Enter(p ports.Port, t runtime.Target) {
 
 // queriesFor asks for the interception of a namespace's queries, if it is to get its answers from weave. A namespace that is
 // attached by its name is left alone, because the queue would keep it alive when that name is deleted.
-func (w *Ways) queriesFor(p targets.Location, r records.Record) (q ports.Queries) {
+func (w *Ways) queriesFor(p inventory.Location, r inventory.Record) (q ports.Queries) {
 	var c runtime.Container
 	if p.Container != nil {
 		c = *p.Container

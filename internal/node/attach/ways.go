@@ -13,14 +13,11 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/allocator"
+	"weave.example/weave/internal/node/addresses"
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/inventory"
 	"weave.example/weave/internal/node/names"
-	"weave.example/weave/internal/node/naming"
-	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/node/records"
-	"weave.example/weave/internal/node/subnets"
-	"weave.example/weave/internal/node/targets"
+	"weave.example/weave/internal/node/wiring/ports"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack/filter"
@@ -29,14 +26,14 @@ import (
 // Deps holds what Ways and the Releaser work with.
 type Deps struct {
 	Cfg       config.Config
-	Records   *records.Records
+	Records   *inventory.Records
 	Ports     *ports.Ports
 	Networks  *ports.Networks
 	Bridge    *netlink.Host        // nil without root
-	Addresses *allocator.Allocator // nil if addresses are not allocated
-	Subnets   *subnets.Subnets     // likewise
+	Addresses *addresses.Allocator // nil if addresses are not allocated
+	Subnets   *addresses.Subnets   // likewise
 	Names     *names.Server        // nil if names are not served
-	Naming    *naming.Registrar
+	Naming    *names.Registrar
 	Log       *slog.Logger
 }
 
@@ -59,7 +56,7 @@ func (w *Ways) OnAttach(f func(t runtime.Target, segment uint16)) { w.onAttach =
 
 // Join puts a container or namespace on the default network, as r describes. It completes r with the addresses and the MAC address.
 // `weave attach`, labels, hooks and the API proxy end here.
-func (w *Ways) Join(ctx context.Context, at targets.Location, r *records.Record) error {
+func (w *Ways) Join(ctx context.Context, at inventory.Location, r *inventory.Record) error {
 	c := at.Container
 	holder := w.Ports.OwnerIn(at.Target)
 	if holder == "" {
@@ -134,7 +131,7 @@ func (w *Ways) Plug(ctx context.Context, q Plug) error {
 	if !r.NoNames {
 		_, pod := api.PodOf(q.Asked.Labels, nil) // a cluster has its own names
 		r.Names = w.Naming.Of(c)
-		r.Queries.Intercepted = !pod && w.Naming.Uses(c, records.Record{})
+		r.Queries.Intercepted = !pod && w.Naming.Uses(c, inventory.Record{})
 		r.Queries.QueryRoute = r.Queries.Intercepted && w.Networks.Of(r.Segment, r.Endpoint).Internal
 	}
 	var endpoint ports.Endpoint
@@ -220,7 +217,7 @@ func (w *Ways) Assign(ctx context.Context, c runtime.Container, e runtime.Endpoi
 	if err != nil {
 		return err
 	}
-	w.Records.Update(c.ID, func(r *records.Record) { // it has the addresses, whatever follows
+	w.Records.Update(c.ID, func(r *inventory.Record) { // it has the addresses, whatever follows
 		r.Identify(c)
 		r.SetFixed(p.Segment, e.Fixed)
 		if returns || e.Fixed {
@@ -269,7 +266,7 @@ func (w *Ways) finish(ctx context.Context, p *Pending, steps []Step, last func()
 }
 
 // HoldWiring keeps all requests from changing the interfaces that exist, their owners and their names, until release is called. Unlike
-// records.Records.Hold, it does not wait for a request that lacks its addresses.
+// inventory.Records.Hold, it does not wait for a request that lacks its addresses.
 func (w *Ways) HoldWiring(ctx context.Context) (release func(), err error) {
 	if err := w.wiring.Acquire(ctx, math.MaxInt64); err != nil {
 		return nil, err

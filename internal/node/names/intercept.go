@@ -13,9 +13,9 @@ import (
 
 	"weave.example/weave/dns/server"
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/keeper"
-	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/internal/node/wiring/keeper"
 	"weave.example/weave/internal/util/failure"
+	"weave.example/weave/internal/util/queue"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/queries"

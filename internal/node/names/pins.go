@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"weave.example/weave/internal/node/queue"
 	"weave.example/weave/internal/util/failure"
+	"weave.example/weave/internal/util/queue"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 )

@@ -13,8 +13,8 @@ import (
 
 	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/cluster"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/mesh"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/peer"
@@ -48,7 +48,7 @@ func openStore(t *testing.T) *store.Store {
 // runLoop runs the core of a Server without peers. A second call with the same store stands for a restart.
 func runLoop(t *testing.T, st *store.Store) *Server {
 	t.Helper()
-	m, self := &mesh.Mesh{}, peer.PeerView{Name: thisHost, Incarnation: 1}
+	m, self := &cluster.Mesh{}, peer.PeerView{Name: thisHost, Incarnation: 1}
 	m.View.Store(&peer.View{Self: self, Peers: []*peer.PeerView{&self}})
 	l, err := OpenServer(t.Context(), ServerConfig{
 		Name: thisHost, Cfg: config.NameConfig{Domain: "weave.local", Listen: netip.MustParseAddrPort("127.0.0.1:0")},

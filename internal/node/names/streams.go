@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weave.example/weave/internal/node/keeper"
+	"weave.example/weave/internal/node/wiring/keeper"
 	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"

@@ -5,15 +5,15 @@ import (
 	"testing"
 
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/engines"
+	"weave.example/weave/internal/node/inventory"
 	"weave.example/weave/runtime"
 )
 
 // Podman returns an engine of that kind, with a client that needs only the methods that the test uses. It is not connected until it has
 // sent the event runtime.Watching.
-func Podman(tb testing.TB, client runtime.Engine) (_ *engines.Engine, events chan<- runtime.Event) {
+func Podman(tb testing.TB, client runtime.Engine) (_ *inventory.Engine, events chan<- runtime.Event) {
 	c := watched{client, make(chan runtime.Event)}
-	e := engines.NewEngine(config.Engines[1], "tcp://engine:1", c, config.Config{}, Quiet)
+	e := inventory.NewEngine(config.Engines[1], "tcp://engine:1", c, config.Config{}, Quiet)
 	Run(tb, func(ctx context.Context) error {
 		e.Follow(ctx, Ignore{})
 		return nil
@@ -39,9 +39,9 @@ func (w watched) Watch(ctx context.Context, out chan<- runtime.Event) error {
 	}
 }
 
-// Ignore is an engines.EngineHandler that does nothing.
+// Ignore is an inventory.EngineHandler that does nothing.
 type Ignore struct{}
 
-func (Ignore) Event(*engines.Engine, runtime.Event)                         {}
-func (Ignore) Listed(context.Context, *engines.Engine, []runtime.Container) {}
-func (Ignore) Lost(context.Context, *engines.Engine)                        {}
+func (Ignore) Event(*inventory.Engine, runtime.Event)                         {}
+func (Ignore) Listed(context.Context, *inventory.Engine, []runtime.Container) {}
+func (Ignore) Lost(context.Context, *inventory.Engine)                        {}

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"strconv"
 
-	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/wiring/ports"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 )

@@ -9,11 +9,9 @@ import (
 	"sync"
 	"testing"
 
-	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/mesh"
-	"weave.example/weave/internal/node/names"
-	"weave.example/weave/internal/node/ports"
-	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/node/cluster"
+	"weave.example/weave/internal/node/inventory"
+	"weave.example/weave/internal/node/wiring/ports"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
@@ -26,7 +24,7 @@ var Quiet = slog.New(slog.DiscardHandler)
 // A Base holds the parts that most others build on.
 type Base struct {
 	Store    *store.Store
-	Records  *records.Records
+	Records  *inventory.Records
 	Ports    *ports.Ports
 	Networks *ports.Networks
 	Kernel   *Kernel
@@ -40,7 +38,7 @@ func NewBase(tb testing.TB, known ...networks.Network) Base {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() { _ = st.Close() })
-	b := Base{Store: st, Records: records.OpenRecords(st), Kernel: &Kernel{Interfaces: map[string][]netip.Prefix{}}}
+	b := Base{Store: st, Records: inventory.OpenRecords(st), Kernel: &Kernel{Interfaces: map[string][]netip.Prefix{}}}
 	none := func([]netip.Prefix) []netip.Prefix { return nil }
 	b.Ports, err = ports.Open(tb.Context(), ports.Config{Default: b.Kernel, Segments: b.Kernel, Store: st, Beside: none, Log: Quiet})
 	if err != nil {
@@ -53,7 +51,7 @@ func NewBase(tb testing.TB, known ...networks.Network) Base {
 // Attach records a running container, and gives it a port with an address.
 func (b Base) Attach(tb testing.TB, c runtime.Container, segment uint16, address string) {
 	tb.Helper()
-	b.Records.Update(c.ID, func(r *records.Record) { r.Identify(c) })
+	b.Records.Update(c.ID, func(r *inventory.Record) { r.Identify(c) })
 	r := ports.Request{Owner: c.ID, Target: Namespace(c.PID), Segment: segment, Addresses: []netip.Prefix{netip.MustParsePrefix(address)}}
 	if _, err := b.Ports.Attach(tb.Context(), r); err != nil {
 		tb.Fatal(err)
@@ -66,8 +64,8 @@ func Container(pid int, name string) runtime.Container {
 }
 
 // Mesh returns the mesh of a host without peers.
-func Mesh() *mesh.Mesh {
-	m := &mesh.Mesh{In: make(chan peer.Input, 256)}
+func Mesh() *cluster.Mesh {
+	m := &cluster.Mesh{In: make(chan peer.Input, 256)}
 	m.View.Store(&peer.View{})
 	return m
 }
@@ -83,18 +81,6 @@ func Run(tb testing.TB, loops ...func(context.Context) error) {
 			}
 		})
 	}
-}
-
-// Names returns a running catalogue of names in weave.local.
-func (b Base) Names(tb testing.TB) *names.Server {
-	tb.Helper()
-	cfg := config.NameConfig{Domain: "weave.local", Listen: netip.MustParseAddrPort("127.0.0.1:0")}
-	l, err := names.OpenServer(tb.Context(), names.ServerConfig{Name: peer.Name{2, 1}, Cfg: cfg, Store: b.Store, Mesh: Mesh(), Log: Quiet})
-	if err != nil {
-		tb.Fatal(err)
-	}
-	Run(tb, l.Run)
-	return l
 }
 
 type catalogue networks.List

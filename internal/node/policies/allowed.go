@@ -1,7 +1,7 @@
 package policies
 
 import (
-	"weave.example/weave/internal/node/members"
+	"weave.example/weave/internal/node/addresses/members"
 	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/policy"
 )

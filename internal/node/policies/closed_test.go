@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/node/coreloop"
-	"weave.example/weave/internal/node/datapath"
-	"weave.example/weave/internal/node/members"
+	"weave.example/weave/internal/node/addresses/members"
+	"weave.example/weave/internal/node/cluster/coreloop"
+	"weave.example/weave/internal/node/dataplane/datapath"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/networks"
 	"weave.example/weave/stack/filter"

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/calls"
+	"weave.example/weave/internal/node/cluster/calls"
 	"weave.example/weave/peer"
 	"weave.example/weave/stack/policy"
 )

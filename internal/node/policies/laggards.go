@@ -6,7 +6,7 @@ import (
 	"maps"
 	"sync"
 
-	"weave.example/weave/internal/node/calls"
+	"weave.example/weave/internal/node/cluster/calls"
 	"weave.example/weave/peer"
 )
 

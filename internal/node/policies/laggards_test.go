@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weave.example/weave/internal/node/calls/callstest"
+	"weave.example/weave/internal/node/cluster/calls/callstest"
 	"weave.example/weave/peer"
 )
 

@@ -13,10 +13,10 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/directory"
-	"weave.example/weave/internal/node/coreloop"
-	"weave.example/weave/internal/node/datapath"
-	"weave.example/weave/internal/node/members"
-	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/node/addresses/members"
+	"weave.example/weave/internal/node/cluster"
+	"weave.example/weave/internal/node/cluster/coreloop"
+	"weave.example/weave/internal/node/dataplane/datapath"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/peer"
@@ -77,7 +77,7 @@ type Enforcer struct {
 type Config struct {
 	Name    peer.Name
 	Store   *store.Store
-	Mesh    *mesh.Mesh
+	Mesh    *cluster.Mesh
 	Bridge  *netlink.Host       // enforces the policy in the kernel; nil without root
 	Data    *datapath.Dataplane // enforces the policy if Bridge is nil
 	Ends    Endpoints

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"weave.example/weave/internal/node/members"
-	"weave.example/weave/internal/node/mesh"
+	"weave.example/weave/internal/node/addresses/members"
+	"weave.example/weave/internal/node/cluster"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/testing/nstest"
 	"weave.example/weave/peer"
@@ -38,7 +38,7 @@ func BenchmarkPolicyOfThousands(b *testing.B) {
 	defer st.Close()
 	self := peer.Name{1}
 	l := &Enforcer{
-		Bridge: h, Store: st, Name: self, Table: members.New(nil), Mesh: &mesh.Mesh{In: make(chan peer.Input, 1)}, log: slog.New(slog.DiscardHandler), core: policy.New(policy.Config{Name: self, Rand: rand.NewPCG(1, 2)}),
+		Bridge: h, Store: st, Name: self, Table: members.New(nil), Mesh: &cluster.Mesh{In: make(chan peer.Input, 1)}, log: slog.New(slog.DiscardHandler), core: policy.New(policy.Config{Name: self, Rand: rand.NewPCG(1, 2)}),
 		dirty: map[peer.Name]bool{}, user: policyUser{counts: filter.NewCounts()},
 	}
 	var list []policy.Endpoint

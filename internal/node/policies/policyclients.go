@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"weave.example/weave/internal/node/members"
+	"weave.example/weave/internal/node/addresses/members"
 	"weave.example/weave/stack/gateway"
 	"weave.example/weave/stack/policy"
 )

@@ -7,7 +7,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/directory"
-	"weave.example/weave/internal/node/members"
+	"weave.example/weave/internal/node/addresses/members"
 	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/policy"
 )

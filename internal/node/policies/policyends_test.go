@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"weave.example/weave/internal/node/members"
+	"weave.example/weave/internal/node/addresses/members"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/networks"
 	"weave.example/weave/stack/policy"

@@ -4,8 +4,8 @@ import (
 	"hash/maphash"
 	"time"
 
-	"weave.example/weave/internal/node/members"
-	"weave.example/weave/internal/node/queue"
+	"weave.example/weave/internal/node/addresses/members"
+	"weave.example/weave/internal/util/queue"
 	"weave.example/weave/runtime"
 	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/policy"

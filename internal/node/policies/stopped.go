@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/calls"
-	"weave.example/weave/internal/node/members"
+	"weave.example/weave/internal/node/addresses/members"
+	"weave.example/weave/internal/node/cluster/calls"
 	"weave.example/weave/peer"
 	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/policy"

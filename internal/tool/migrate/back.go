@@ -16,8 +16,8 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
-	dockerpart "weave.example/weave/internal/node/docker"
-	"weave.example/weave/internal/node/links"
+	"weave.example/weave/internal/node/dataplane"
+	"weave.example/weave/internal/node/drivers/docker"
 	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/util/resolvconf"
 	"weave.example/weave/internal/util/wait"
@@ -171,7 +171,7 @@ func (m *migration) leaveWeave(ctx context.Context) error {
 		}
 	}
 	if down != nil {
-		dockerpart.EndStandIn(m.plugin())
+		docker.EndStandIn(m.plugin())
 	}
 	return errors.Join(m.j.enter(returning), m.withBridge(func(h *netlink.Host) error {
 		h.RemoveFast()
@@ -181,7 +181,7 @@ func (m *migration) leaveWeave(ctx context.Context) error {
 
 func (m *migration) withBridge(use func(*netlink.Host) error) error {
 	paths := config.Paths{Run: m.Dirs.Run}
-	h, err := netlink.Open(netlink.Config{Uplink: links.TapName, Tunnels: paths.Tunnels(), Segments: paths.Segments()}, nil)
+	h, err := netlink.Open(netlink.Config{Uplink: dataplane.TapName, Tunnels: paths.Tunnels(), Segments: paths.Segments()}, nil)
 	if err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/keeper"
+	"weave.example/weave/internal/node/wiring/keeper"
 	"weave.example/weave/runtime/docker"
 	"weave.example/weave/runtime/sandbox"
 )

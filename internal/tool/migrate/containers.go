@@ -10,9 +10,9 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/containers"
-	dockerpart "weave.example/weave/internal/node/docker"
-	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/drivers"
+	dockerpart "weave.example/weave/internal/node/drivers/docker"
+	"weave.example/weave/internal/node/wiring/ports"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/docker"
 )
@@ -56,7 +56,7 @@ func findContainers(ctx context.Context, engine *docker.Engine, s snapshot) ([]r
 }
 
 func importContainer(ctx context.Context, p node.Parts, snap snapshot, c runtime.Container, own stations, networks map[string]runtime.EngineNetwork) error {
-	in := containers.Imported{Container: c}
+	in := drivers.Imported{Container: c}
 	var attached, all []netip.Prefix
 	if len(own) == 0 && !slices.ContainsFunc(c.Endpoints, func(e runtime.Endpoint) bool { return networks[e.Network].ID != "" }) {
 		attached = snap.addressesOf(c.ID) // it has stopped, or restarted since the router ended

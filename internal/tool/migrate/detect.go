@@ -10,7 +10,7 @@ import (
 
 	"weave.example/weave/internal/launch"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/links"
+	"weave.example/weave/internal/node/dataplane"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime/docker"
 	"weave.example/weave/runtime/netlink"
@@ -55,7 +55,7 @@ func Obstacle(ctx context.Context, dirs launch.Dirs, endpoint string) error {
 		}
 	}
 	// A host that has been launched on what Weave Net had left must still start.
-	settled := j.Phase != returned && (j.Phase == moved || dirs.Launched() || netlink.HasLink(links.TapName))
+	settled := j.Phase != returned && (j.Phase == moved || dirs.Launched() || netlink.HasLink(dataplane.TapName))
 	var in *installation
 	if engine, err := docker.Open(config.EngineDocker, endpoint); err == nil && endpoint != "" && (wired || !settled) {
 		defer engine.Close()

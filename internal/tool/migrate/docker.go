@@ -19,7 +19,7 @@ import (
 	"github.com/moby/moby/client/pkg/versions"
 
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/wiring/ports"
 	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"

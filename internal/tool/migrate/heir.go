@@ -12,9 +12,9 @@ import (
 	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node"
+	"weave.example/weave/internal/node/access"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/expose"
-	"weave.example/weave/internal/node/records"
+	"weave.example/weave/internal/node/inventory"
 	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/util/wait"
@@ -101,7 +101,7 @@ func (h *heir) AddInterfaces(ctx context.Context, p node.Parts) error {
 		return err
 	}
 	for _, a := range h.Snapshot.Allocations { // that scripts have made
-		if p.Addresses != nil && !a.anonymous() && !runtime.IsEngineID(a.Owner) && a.Owner != expose.OwnerID && a.Owner != lentOwner {
+		if p.Addresses != nil && !a.anonymous() && !runtime.IsEngineID(a.Owner) && a.Owner != access.OwnerID && a.Owner != lentOwner {
 			h.failed("the address "+a.Address.String(), p.Addresses.Claim(ctx, a.Owner, a.Address, true))
 		}
 	}
@@ -120,15 +120,15 @@ func (h *heir) failed(what string, err error) {
 }
 
 // expose imports an address of the bridge.
-func (h *heir) expose(ctx context.Context, p node.Parts, at records.Place) error {
+func (h *heir) expose(ctx context.Context, p node.Parts, at inventory.Place) error {
 	if p.Addresses != nil {
-		if err := p.Addresses.ClaimFor(ctx, expose.OwnerID, at.Got, true, true); err != nil {
+		if err := p.Addresses.ClaimFor(ctx, access.OwnerID, at.Got, true, true); err != nil {
 			return err
 		}
 	}
 	req := api.ExposeRequest{Addresses: []api.AddressSpec{at.AddressSpec}, WithoutMasquerade: !slices.Contains(h.Snapshot.Masqueraded, at.Got.Masked())}
 	for _, e := range h.Snapshot.Names {
-		if e.Owner == expose.OwnerID && e.Addr == at.Got.Addr() && p.Names.Check([]string{e.Name}) == nil {
+		if e.Owner == access.OwnerID && e.Addr == at.Got.Addr() && p.Names.Check([]string{e.Name}) == nil {
 			req.Names = append(req.Names, e.Name)
 		}
 	}
@@ -138,7 +138,7 @@ func (h *heir) expose(ctx context.Context, p node.Parts, at records.Place) error
 
 // placesOf returns requests that lead to the addresses. Weave Net does not record how it was asked. An address counts as allocated if
 // it is in the range, alone in its subnet, and not among those asked for.
-func placesOf(addresses []netip.Prefix, asked []api.AddressSpec, cfg config.AddressConfig) (places records.Places) {
+func placesOf(addresses []netip.Prefix, asked []api.AddressSpec, cfg config.AddressConfig) (places inventory.Places) {
 	for _, p := range addresses {
 		spec := api.AddressSpec{Prefix: p}
 		alone := !slices.ContainsFunc(addresses, func(o netip.Prefix) bool { return o != p && p.Contains(o.Addr()) })
@@ -147,7 +147,7 @@ func placesOf(addresses []netip.Prefix, asked []api.AddressSpec, cfg config.Addr
 				spec.Prefix = p.Masked()
 			}
 		}
-		places = append(places, records.Place{AddressSpec: spec, Got: p})
+		places = append(places, inventory.Place{AddressSpec: spec, Got: p})
 	}
 	return places
 }

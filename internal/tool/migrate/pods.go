@@ -19,7 +19,7 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/links"
+	"weave.example/weave/internal/node/dataplane"
 	addon "weave.example/weave/internal/platform/kubernetes"
 	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/wait"
@@ -45,7 +45,7 @@ type Addon struct {
 // Present implements addon.Predecessor.
 func (*Addon) Present() bool {
 	plugin, _ := os.Readlink(filepath.Join(addon.CNIBinDir, cni.OurNet))
-	return strings.Contains(plugin, "weave-plugin-") || uplinked() && !netlink.HasLink(links.TapName)
+	return strings.Contains(plugin, "weave-plugin-") || uplinked() && !netlink.HasLink(dataplane.TapName)
 }
 
 // Dismiss implements addon.Predecessor.

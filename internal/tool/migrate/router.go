@@ -16,7 +16,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/launch"
-	"weave.example/weave/internal/node/links"
+	"weave.example/weave/internal/node/dataplane"
 	"weave.example/weave/runtime"
 )
 
@@ -65,7 +65,7 @@ func (r router) call(ctx context.Context, method, path string, reply any) error 
 
 // report returns the router's report. weave's own has the same form and address, and is an error.
 func (r router) report(ctx context.Context) (report report, err error) {
-	if err = r.call(ctx, http.MethodGet, "/report", &report); err == nil && strings.HasPrefix(report.Router.Interface, links.TapName) {
+	if err = r.call(ctx, http.MethodGet, "/report", &report); err == nil && strings.HasPrefix(report.Router.Interface, dataplane.TapName) {
 		err = fmt.Errorf("weave answers at %s in place of Weave Net: run 'weave stop'", r)
 	}
 	return report, err

@@ -18,7 +18,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/ports"
+	"weave.example/weave/internal/node/wiring/ports"
 	"weave.example/weave/internal/store"
 )
 

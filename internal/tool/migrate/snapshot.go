@@ -9,7 +9,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/launch"
-	"weave.example/weave/internal/node/expose"
+	"weave.example/weave/internal/node/access"
 )
 
 // A report is the part of the router's report that a migration needs.
@@ -82,7 +82,7 @@ func (s snapshot) complete() (_ snapshot, err error) {
 	if s.Masqueraded, err = masqueradedSubnets(); err != nil {
 		return s, fmt.Errorf("read Weave Net's firewall rules: %w", err)
 	}
-	for _, p := range s.addressesOf(expose.OwnerID) {
+	for _, p := range s.addressesOf(access.OwnerID) {
 		if !launch.HasAddress(p.Addr()) { // a reboot has removed it with its rules
 			s.Masqueraded = append(s.Masqueraded, p.Masked())
 		}
@@ -125,7 +125,7 @@ func (s snapshot) exposed(all stations) []netip.Prefix {
 	if list := s.allocated(all.exposed()); len(list) > 0 {
 		return list
 	}
-	return s.addressesOf(expose.OwnerID) // the host may have rebooted
+	return s.addressesOf(access.OwnerID) // the host may have rebooted
 }
 
 // allocated returns those of an interface's addresses that Weave Net has put there. Another one may be a virtual address that moves

@@ -8,8 +8,8 @@ import (
 
 	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/node/access"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/expose"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/ipam"
@@ -81,7 +81,7 @@ func (s *snapshot) update(st *store.Store) error {
 	s.Allocations = nil
 	for _, h := range fx.Replies[0].Holdings {
 		a := allocation{h.OwnerID, h.CIDR}
-		if strings.HasPrefix(a.Owner, "docker:") || strings.HasPrefix(a.Owner, "weave:") && a.Owner != expose.OwnerID {
+		if strings.HasPrefix(a.Owner, "docker:") || strings.HasPrefix(a.Owner, "weave:") && a.Owner != access.OwnerID {
 			a.Owner = h.CIDR.Addr().String()
 		}
 		if h.CIDR.Addr().Is4() && !before.borrowed(h.CIDR) { // checkBorrowed has left only those of stopped containers

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/internal/node/flows"
+	"weave.example/weave/internal/node/observe/flows"
 	"weave.example/weave/stack/filter"
 )
 
