@@ -12,6 +12,7 @@ import (
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/drivers"
 	"weave.example/weave/internal/node/names"
+	"weave.example/weave/internal/node/part"
 	"weave.example/weave/internal/node/policies"
 	"weave.example/weave/internal/store"
 )
@@ -43,22 +44,22 @@ type Parts struct {
 	PodPolicies *policies.PodEnforcer // nil outside a cluster
 }
 
-func (n *node) openGuest(_ context.Context, p *part) error {
+func (n *node) openGuest(_ context.Context, p *part.Part) error {
 	parts := Parts{
-		Cfg: n.cfg, Store: n.store, Addresses: n.ipam, Subnets: n.subnets, Names: n.names, Verbs: n.verbs, Watcher: n.watcher,
-		Endpoints: n.endpoints, Mesh: n.mesh, Exposure: n.exposure, PodPolicies: n.pods,
+		Cfg: n.Cfg, Store: n.Store, Addresses: n.addresses.Allocator, Subnets: n.addresses.Subnets, Names: n.names.Server, Verbs: n.drivers.Verbs, Watcher: n.drivers.Watcher,
+		Endpoints: n.drivers.Endpoints, Mesh: n.cluster.Mesh, Exposure: n.access.Exposure, PodPolicies: n.policies.Pods,
 	}
-	must := func(s stage, do func(context.Context, Parts) error) {
-		p.start(s, func(ctx context.Context, g *errgroup.Group) {
+	must := func(s part.Stage, do func(context.Context, Parts) error) {
+		p.Start(s, func(ctx context.Context, g *errgroup.Group) {
 			if err := do(ctx, parts); err != nil && ctx.Err() == nil {
 				g.Go(func() error { return err })
 				<-ctx.Done() // later steps must not build on it
 			}
 		})
 	}
-	p.start(decide, func(ctx context.Context, g *errgroup.Group) { g.Go(func() error { return n.guest.Run(ctx, parts) }) })
-	must(restoreNames, n.guest.AddNames)
-	must(takeInterfaces, n.guest.AddInterfaces)
-	p.describe = func(_ context.Context, d *api.Description) { n.guest.Describe(d) }
+	p.Start(part.Decide, func(ctx context.Context, g *errgroup.Group) { g.Go(func() error { return n.guest.Run(ctx, parts) }) })
+	must(part.RestoreNames, n.guest.AddNames)
+	must(part.TakeInterfaces, n.guest.AddInterfaces)
+	p.Describe = func(_ context.Context, d *api.Description) { n.guest.Describe(d) }
 	return nil
 }

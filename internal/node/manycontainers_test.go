@@ -12,11 +12,14 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/cluster"
+	"weave.example/weave/internal/node/cluster/calls"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/node/dataplane"
 	"weave.example/weave/internal/node/dataplane/datapath"
 	"weave.example/weave/internal/node/nodetest"
+	"weave.example/weave/internal/node/part"
 	"weave.example/weave/internal/node/policies"
+	"weave.example/weave/internal/node/wiring"
 	"weave.example/weave/internal/testing/area"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime"
@@ -34,35 +37,41 @@ func newManyNode(tb testing.TB) *node {
 		t.Text = text
 		return t, err
 	}
-	n := &node{host: b.Kernel, store: b.Store, records: b.Records, ports: b.Ports, log: nodetest.Quiet, dp: &datapath.Dataplane{}}
-	n.memory = cluster.Memory{Name: peer.Name{2, 1}, Identity: peer.IdentityFromSeed([peer.KeyLen]byte{1})}
-	n.cfg.Paths.Run = tb.TempDir()
-	n.cfg.MTU = 1376
+	d := &part.Daemon{
+		Store: b.Store, Log: nodetest.Quiet, Found: &part.Checkpoint{}, Name: peer.Name{2, 1}, Identity: peer.IdentityFromSeed([peer.KeyLen]byte{1}),
+	}
+	d.Cfg.Paths.Run = tb.TempDir()
+	d.Cfg.MTU = 1376
 	var err error
-	if n.cfg.Addresses, err = config.ParseAddressFlags(config.AddressFlags{Range: config.DefaultRange}); err != nil {
+	if d.Cfg.Addresses, err = config.ParseAddressFlags(config.AddressFlags{Range: config.DefaultRange}); err != nil {
 		tb.Fatal(err)
 	}
-	n.cfg.Names.Domain, n.cfg.Names.Listen = "weave.local", netip.MustParseAddrPort("127.0.0.1:0")
-	n.mesh = nodetest.Mesh()
-	n.secrets = &cluster.Secrets{}
-	n.sessions = &dataplane.SessionLoop{DP: n.dp}
-	for _, open := range []func(context.Context, *part) error{
-		n.openResidents, n.openAddresses, n.openCatalogue, n.openHealth, n.openClients, n.openSingles, n.openNames, n.openNaming, n.openSubnets,
-		n.openPolicy, n.openAttach, n.openWithdrawals, n.openDocker, n.openEndpoints, n.openContainers,
-	} {
-		if err := open(tb.Context(), &part{}); err != nil {
-			tb.Fatal(err)
-		}
+	d.Cfg.Names.Domain, d.Cfg.Names.Listen = "weave.local", netip.MustParseAddrPort("127.0.0.1:0")
+	data := &datapath.Dataplane{}
+	mesh := nodetest.Mesh()
+	n := &node{
+		Daemon:  d,
+		plane:   &dataplane.Parts{Data: data, Sessions: &dataplane.SessionLoop{DP: data}},
+		cluster: &cluster.Parts{Mesh: mesh, Secrets: &cluster.Secrets{}, Calls: calls.New(d.Identity, calls.Mesh{View: mesh.View.Load})},
+		wiring:  &wiring.Parts{Default: b.Kernel, Ports: b.Ports, Stack: hidden{}},
 	}
-	n.policy.Ends = &countedEnds{provider: n.policy.Ends}
-	nodetest.Run(tb, n.ipam.Run, n.names.Run, n.singles.Run, n.policy.Run)
-	n.names.Announce(tb.Context())
-	if err := n.ipam.Prime(tb.Context()); err != nil {
+	if err := n.openContainers(tb.Context()); err != nil {
+		tb.Fatal(err)
+	}
+	n.policies.Enforcer.Ends = &countedEnds{provider: n.policies.Enforcer.Ends}
+	nodetest.Run(tb, n.addresses.Allocator.Run, n.names.Server.Run, n.names.Singles.Run, n.policies.Enforcer.Run)
+	n.names.Server.Announce(tb.Context())
+	if err := n.addresses.Allocator.Prime(tb.Context()); err != nil {
 		tb.Fatal(err)
 	}
 	n.followPolicy() // the first pass reads all endpoints
 	return n
 }
+
+// hidden is the stack of a host that has no address.
+type hidden struct{ wiring.Stack }
+
+func (hidden) Link(uint16) wiring.HostLink { return wiring.HostLink{} }
 
 // countedEnds records which endpoints the policy reads.
 type countedEnds struct {
@@ -87,8 +96,8 @@ func (c *countedEnds) Endpoints() []policy.Endpoint {
 
 // followPolicy waits until the policy knows all changes, and returns how many endpoints it has read since the last call.
 func (n *node) followPolicy() (looked int) {
-	n.policy.Sync(context.Background())
-	read := &n.policy.Ends.(*countedEnds).read
+	n.policies.Enforcer.Sync(context.Background())
+	read := &n.policies.Enforcer.Ends.(*countedEnds).read
 	for id := range read.Range {
 		read.Delete(id)
 		looked++
@@ -100,17 +109,17 @@ func attachOne(tb testing.TB, n *node, i int) {
 	tb.Helper()
 	name := fmt.Sprint("c", i)
 	req := api.AttachRequest{Target: name, Addresses: []api.AddressSpec{{Allocate: true}}, Names: []string{name}}
-	if _, err := n.verbs.Attach(tb.Context(), req); err != nil {
+	if _, err := n.drivers.Verbs.Attach(tb.Context(), req); err != nil {
 		tb.Fatal(err)
 	}
-	if _, err := n.verbs.AddName(tb.Context(), api.NameRequest{Target: name, Name: "also-" + name}); err != nil {
+	if _, err := n.drivers.Verbs.AddName(tb.Context(), api.NameRequest{Target: name, Name: "also-" + name}); err != nil {
 		tb.Fatal(err)
 	}
 }
 
 func detachOne(tb testing.TB, n *node, i int) {
 	tb.Helper()
-	if _, err := n.verbs.Detach(tb.Context(), api.AttachRequest{Target: fmt.Sprint("c", i), Addresses: []api.AddressSpec{{Allocate: true}}}); err != nil {
+	if _, err := n.drivers.Verbs.Detach(tb.Context(), api.AttachRequest{Target: fmt.Sprint("c", i), Addresses: []api.AddressSpec{{Allocate: true}}}); err != nil {
 		tb.Fatal(err)
 	}
 }
@@ -144,8 +153,8 @@ func TestThousandContainers(t *testing.T) {
 		each(i, attachOne)()
 	}
 	last := allocated(each(900, attachOne))
-	if status, _ := n.policy.PolicyStatus(t.Context()); status.Endpoints != 1000 || n.names.Len() != 4000 || n.ports.Count() != 1000 {
-		t.Fatalf("%d endpoints, %d names, %d attached", status.Endpoints, n.names.Len(), n.ports.Count())
+	if status, _ := n.policies.Enforcer.PolicyStatus(t.Context()); status.Endpoints != 1000 || n.names.Server.Len() != 4000 || n.wiring.Ports.Count() != 1000 {
+		t.Fatalf("%d endpoints, %d names, %d attached", status.Endpoints, n.names.Server.Len(), n.wiring.Ports.Count())
 	}
 	lastLeft := allocated(each(900, detachOne))
 	t.Logf("objects for a hundred: attached %d, then %d; detached %d, then %d", first, last, firstLeft, lastLeft)

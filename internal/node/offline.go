@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net/netip"
 	"os"
 	"path/filepath"
 
@@ -104,3 +105,12 @@ func JoinedWith(stateDir, invitation string) bool {
 func LastMachine(stateDir string) (macs []string, otherSystem bool) {
 	return cluster.LastMachine(config.Paths{State: stateDir}.Store())
 }
+
+// TakenRange returns the range that a host has taken from its network, or an invalid prefix. A daemon may be running.
+func TakenRange(stateDir string) netip.Prefix {
+	values, _ := store.Peek(config.Paths{State: stateDir}.Store()) // it may be missing
+	return cluster.TakenRange(func(key string) ([]byte, bool) { return values[key], true })
+}
+
+// BridgeOf returns the name of the bridge of root's daemon with a state directory. It may be running.
+func BridgeOf(stateDir string) string { return dataplane.InterfacesOf(stateDir).Bridge }

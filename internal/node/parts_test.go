@@ -2,8 +2,6 @@ package node
 
 import (
 	"context"
-	"fmt"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
@@ -14,8 +12,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
@@ -87,27 +83,5 @@ func TestPromisedRoutes(t *testing.T) {
 				t.Errorf("without addresses and names, %s is served: %v, want %v", route, got, want)
 			}
 		}
-	}
-}
-
-// Steps follow their stages, and then the order of the parts. Parts close in the reverse order.
-func TestOrderOfParts(t *testing.T) {
-	var got []string
-	note := func(text string) func(context.Context) { return func(context.Context) { got = append(got, text) } }
-	opener := func(name string, stages ...stage) func(context.Context, *part) error {
-		return func(ctx context.Context, p *part) error {
-			for _, s := range stages {
-				p.do(s, note(fmt.Sprint(name, s)))
-			}
-			p.close = func() { note("close " + name)(ctx) }
-			return nil
-		}
-	}
-	n := &node{log: slog.New(slog.DiscardHandler)}
-	err := n.open(t.Context(), []entry{{"", always, opener("a", answer, decide)}, {"", false, opener("absent", carry)}, {"", always, opener("b", carry, decide)}})
-	n.parts.run(t.Context(), &errgroup.Group{}, carry, answer)
-	n.parts.close()
-	if want := []string{"b0", "a1", "b1", fmt.Sprint("a", answer), "close b", "close a"}; err != nil || !slices.Equal(got, want) {
-		t.Errorf("got %q, %v, want %q", got, err, want)
 	}
 }

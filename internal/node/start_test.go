@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weave.example/weave/internal/node/config"
+	"weave.example/weave/internal/node/part"
 	"weave.example/weave/internal/store"
 )
 
@@ -99,10 +100,10 @@ func TestStartErrorsNameTheStep(t *testing.T) {
 
 func TestLoopErrorsNameTheJob(t *testing.T) {
 	var g errgroup.Group
-	var p part
-	p.loop(decide, "watch the disk", func(context.Context) error { return nil })
-	p.loop(decide, "serve names", func(context.Context) error { return net.ErrClosed })
-	parts{&p}.run(t.Context(), &g, carry, answer)
+	var p part.Part
+	p.Loop(part.Decide, "watch the disk", func(context.Context) error { return nil })
+	p.Loop(part.Decide, "serve names", func(context.Context) error { return net.ErrClosed })
+	part.List{&p}.Run(t.Context(), &g, part.Carry, part.Answer)
 	err := g.Wait()
 	wantStep(t, err, "serve names", net.ErrClosed.Error())
 	if !errors.Is(err, net.ErrClosed) {

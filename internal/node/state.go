@@ -9,63 +9,85 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/cluster"
+	"weave.example/weave/internal/node/join"
+	"weave.example/weave/internal/node/part"
+	"weave.example/weave/internal/node/wiring"
+	"weave.example/weave/internal/node/wiring/keeper"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/util/ticker"
 )
 
-// openStore opens the state file.
-func (n *node) openStore(_ context.Context, p *part) (err error) {
-	_, err = os.Lstat(n.cfg.Paths.Store())
-	absent := errors.Is(err, fs.ErrNotExist) && !store.RestorePending(n.cfg.Paths.Store())
-	if n.store, err = store.OpenAs(n.cfg.Paths.Store(), api.Version); err != nil {
+func (n *node) makeDirs(context.Context, *part.Part) error {
+	if err := os.MkdirAll(n.Cfg.Paths.State, 0o700); err != nil {
 		return err
 	}
-	aborted := cluster.AbortJoin(n.store)
-	n.found = &checkpoint{absent: absent, records: n.store.List("")}
-	p.loop(decide, "watch the disk", n.watchDisk)
-	p.operations = []api.Handler{
-		api.Query(api.Backup, func(context.Context) ([]byte, error) { return n.store.Backup() }),
+	return os.MkdirAll(n.Cfg.Paths.Run, 0o700)
+}
+
+// inheritTaps takes a user's TAPs from the previous daemon's keeper, for package wiring. It must precede openStore, because a keeper
+// may close them when the state file is opened.
+func (n *node) inheritTaps(_ context.Context, p *part.Part) error {
+	n.closeTaps = n.keeper.Inherit(keeper.Tap)
+	p.Close = n.closeTaps
+	return nil
+}
+
+// recall reads the saved state, and takes the range from it.
+func (n *node) recall(context.Context, *part.Part) (err error) {
+	if n.memory, err = cluster.Recall(n.Store, n.Cfg); err != nil {
+		return err
+	}
+	n.Name = n.memory.Name
+	n.Identity = n.memory.Identity
+	n.Cfg.Addresses, err = n.Cfg.Addresses.InRange(cluster.TakenRange(n.Store.Get))
+	return err
+}
+
+// redeem begins a join, unless this host has used the invitation before.
+func (n *node) redeem(ctx context.Context, p *part.Part) (err error) {
+	n.invited, err = join.Redeem(ctx, n.Daemon, &n.memory, p)
+	return err
+}
+
+// chooseMTU sets the initial MTU for --mtu auto.
+func (n *node) chooseMTU(context.Context, *part.Part) (err error) {
+	n.Cfg.MTU, err = wiring.FirstMTU(n.Store)
+	return err
+}
+
+// openStore opens the state file.
+func (n *node) openStore(_ context.Context, p *part.Part) (err error) {
+	_, err = os.Lstat(n.Cfg.Paths.Store())
+	absent := errors.Is(err, fs.ErrNotExist) && !store.RestorePending(n.Cfg.Paths.Store())
+	if n.Store, err = store.OpenAs(n.Cfg.Paths.Store(), api.Version); err != nil {
+		return err
+	}
+	aborted := cluster.AbortJoin(n.Store)
+	n.Found = &part.Checkpoint{Absent: absent, Records: n.Store.List("")}
+	p.Loop(part.Decide, "watch the disk", n.watchDisk)
+	p.Operations = []api.Handler{
+		api.Query(api.Backup, func(context.Context) ([]byte, error) { return n.Store.Backup() }),
 		api.Action(api.Restart, n.restart),
 	}
-	p.describe = func(_ context.Context, d *api.Description) {
-		if err := n.store.Check(); err != nil {
+	p.Describe = func(_ context.Context, d *api.Description) {
+		if err := n.Store.Check(); err != nil {
 			d.AddProblems(api.ProblemDisk, err.Error())
 		}
 	}
-	p.close = func() {
-		if n.found != nil {
-			n.found.revert(n.store)
+	p.Close = func() {
+		if n.Found != nil {
+			n.Found.Revert(n.Store)
 		}
-		switch err := n.store.Close(); {
-		case n.resetting.Load():
-			_ = store.Remove(n.store.Path())
-		case n.found != nil && n.found.absent: // the files beside it are not from this launch
-			_ = os.Remove(n.store.Path())
+		switch err := n.Store.Close(); {
+		case n.Resetting.Load():
+			_ = store.Remove(n.Store.Path())
+		case n.Found != nil && n.Found.Absent: // the files beside it are not from this launch
+			_ = os.Remove(n.Store.Path())
 		case err != nil:
-			n.log.Warn("cannot close the state file; the last changes are lost", "err", err)
+			n.Log.Warn("cannot close the state file; the last changes are lost", "err", err)
 		}
 	}
 	return aborted
-}
-
-// A checkpoint is the content of the state file at one time.
-type checkpoint struct {
-	absent  bool // there was no file
-	records []store.Save
-}
-
-// revert undoes all changes since the checkpoint. It is safe only while no other host has heard of them.
-func (c *checkpoint) revert(st *store.Store) {
-	saves, had := c.records, map[string]bool{}
-	for _, r := range c.records {
-		had[r.Key] = true
-	}
-	for _, r := range st.List("") {
-		if !had[r.Key] {
-			saves = append(saves, store.Save{Key: r.Key})
-		}
-	}
-	st.Keep(saves...)
 }
 
 // diskInterval is how often watchDisk checks the store.
@@ -76,16 +98,16 @@ func (n *node) watchDisk(ctx context.Context) error {
 	failing := false
 	repairs := 0
 	for range ticker.Every(ctx, diskInterval) {
-		switch err := n.store.Check(); {
+		switch err := n.Store.Check(); {
 		case err != nil && !failing:
-			n.log.Warn("the state cannot be saved; containers stay connected, but requests that change something fail", "err", err)
+			n.Log.Warn("the state cannot be saved; containers stay connected, but requests that change something fail", "err", err)
 			failing = true
 		case err == nil && failing:
-			n.log.Info("the state is saved again")
+			n.Log.Info("the state is saved again")
 			failing = false
 		}
-		if now := n.store.Repairs(); now > repairs {
-			n.log.Warn("the state file was damaged, changed or removed; it is written anew from memory", "path", n.store.Path())
+		if now := n.Store.Repairs(); now > repairs {
+			n.Log.Warn("the state file was damaged, changed or removed; it is written anew from memory", "path", n.Store.Path())
 			repairs = now
 		}
 	}
@@ -100,16 +122,10 @@ func IsRestored(err error) bool { return errors.Is(err, errRestored) }
 
 // restart implements api.Restart.
 func (n *node) restart(context.Context, api.None) error {
-	if !store.RestorePending(n.cfg.Paths.Store()) {
+	if !store.RestorePending(n.Cfg.Paths.Store()) {
 		return api.Invalid("no backup is staged; use 'weave restore'")
 	}
-	n.log.Info("a backup replaces the state")
-	n.startAgain()
+	n.Log.Info("a backup replaces the state")
+	n.StartAgain()
 	return nil
-}
-
-// startAgain ends the daemon so that its caller runs it again.
-func (n *node) startAgain() {
-	n.restoring.Store(true)
-	n.stop()
 }

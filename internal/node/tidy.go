@@ -7,6 +7,7 @@ import (
 	runtimemetrics "runtime/metrics"
 	"time"
 
+	"weave.example/weave/internal/node/part"
 	"weave.example/weave/internal/util/resident"
 	"weave.example/weave/internal/util/ticker"
 )
@@ -27,8 +28,8 @@ const (
 	gcPercent = 15
 )
 
-func openTidy(_ context.Context, p *part) error {
-	p.loop(answer, "release memory", tidy) // not earlier: with gcPercent, collections would take a quarter of the start
+func openTidy(_ context.Context, p *part.Part) error {
+	p.Loop(part.Answer, "release memory", tidy) // not earlier: with gcPercent, collections would take a quarter of the start
 	return nil
 }
 

@@ -69,26 +69,28 @@ type way func(context.Context, *node) error
 
 func byAttach(specs ...api.AddressSpec) way {
 	return func(ctx context.Context, n *node) error {
-		_, err := n.verbs.Attach(ctx, api.AttachRequest{Target: "c7", Addresses: specs, Names: []string{"db"}})
+		_, err := n.drivers.Verbs.Attach(ctx, api.AttachRequest{Target: "c7", Addresses: specs, Names: []string{"db"}})
 		return err
 	}
 }
 
-func byEngine(ctx context.Context, n *node) error { return n.watcher.Join(ctx, wayContainer(), true) }
+func byEngine(ctx context.Context, n *node) error {
+	return n.drivers.Watcher.Join(ctx, wayContainer(), true)
+}
 
 func byNumber(ctx context.Context, n *node) error {
 	c := nodetest.Container(7, "db")
-	return n.ways.JoinSegment(ctx, &c, ports.Request{Owner: c.ID, Target: nodetest.Namespace(c.PID), Segment: 5, Addresses: wayAddresses})
+	return n.attach.Ways.JoinSegment(ctx, &c, ports.Request{Owner: c.ID, Target: nodetest.Namespace(c.PID), Segment: 5, Addresses: wayAddresses})
 }
 
 func byPlugin(owner string, addressOnly bool) way {
 	return func(ctx context.Context, n *node) error {
 		c := wayContainer()
-		_, err := n.endpoints.JoinEndpoint(ctx, api.EndpointRequest{
+		_, err := n.drivers.Endpoints.JoinEndpoint(ctx, api.EndpointRequest{
 			Container: c.ID, Interface: "eth0", Namespace: "7", Name: c.Name, Labels: c.Labels, Owner: owner,
 			Addresses: ports.Addrs(wayAddresses), AddressOnly: addressOnly,
 		})
-		if kept := len(n.records.Had(c.ID)) > 0; err == nil && kept != (owner == api.OwnerPodman) {
+		if kept := len(n.inventory.Records.Had(c.ID)) > 0; err == nil && kept != (owner == api.OwnerPodman) {
 			return fmt.Errorf("its addresses are kept: %v", kept)
 		}
 		return err
@@ -96,49 +98,49 @@ func byPlugin(owner string, addressOnly bool) way {
 }
 
 func byLease(ctx context.Context, n *node) error {
-	from := &attach.FromSubnets{Subnets: n.subnets}
+	from := &attach.FromSubnets{Subnets: n.addresses.Subnets}
 	for _, p := range wayAddresses {
 		from.Wants = append(from.Wants, attach.Want{Subnet: p.Masked(), Addr: p.Addr()})
 	}
 	r := ports.Request{Owner: wayEndpoint.ID, Endpoint: wayEndpoint, MAC: ports.NewMAC(), Addresses: wayAddresses}
-	return n.ways.Lease(ctx, r, from, new(wayContainer()))
+	return n.attach.Ways.Lease(ctx, r, from, new(wayContainer()))
 }
 
 // leased is byLease for a container that the daemon knows already.
 func leased(ctx context.Context, n *node) error {
 	c := wayContainer()
-	n.records.Update(c.ID, func(r *inventory.Record) { r.Identify(c) })
+	n.inventory.Records.Update(c.ID, func(r *inventory.Record) { r.Identify(c) })
 	return byLease(ctx, n)
 }
 
 func byIntroduce(ctx context.Context, n *node) error {
-	p, _ := n.ports.Endpoint(wayEndpoint.ID)
-	return n.ways.Introduce(ctx, p)
+	p, _ := n.wiring.Ports.Endpoint(wayEndpoint.ID)
+	return n.attach.Ways.Introduce(ctx, p)
 }
 
 func byAssign(ctx context.Context, n *node) error {
-	p, _ := n.ports.Endpoint(wayEndpoint.ID)
-	return n.ways.Assign(ctx, wayContainer(), runtime.Endpoint{ID: wayEndpoint.ID}, p, false)
+	p, _ := n.wiring.Ports.Endpoint(wayEndpoint.ID)
+	return n.attach.Ways.Assign(ctx, wayContainer(), runtime.Endpoint{ID: wayEndpoint.ID}, p, false)
 }
 
 // remains describes all that the daemon and its kernel have of containers.
 func (n *node) remains(t *testing.T) map[string]any {
-	n.policy.Sync(t.Context())
-	all := map[string]any{"kernel": n.host.(*nodetest.Kernel).Interfaces, "names": n.names.Hosted(), "endpoints": len(n.ports.Endpoints())}
-	holdings, _ := n.ipam.Holdings(t.Context())
+	n.policies.Enforcer.Sync(t.Context())
+	all := map[string]any{"kernel": n.wiring.Default.(*nodetest.Kernel).Interfaces, "names": n.names.Server.Hosted(), "endpoints": len(n.wiring.Ports.Endpoints())}
+	holdings, _ := n.addresses.Allocator.Holdings(t.Context())
 	for _, h := range holdings {
 		all["address "+h.CIDR.String()] = h.OwnerID
 	}
-	for id := range n.singles.Claims().Own {
+	for id := range n.names.Singles.Claims().Own {
 		all["claim "+id] = true
 	}
-	for _, id := range n.records.IDs() {
-		all["record "+id], _ = n.records.Get(id)
+	for _, id := range n.inventory.Records.IDs() {
+		all["record "+id], _ = n.inventory.Records.Get(id)
 	}
-	for _, p := range ports.SavedPorts(n.store, "") {
+	for _, p := range ports.SavedPorts(n.Store, "") {
 		all["port "+p.OwnerID()] = p.Addresses
 	}
-	for key, e := range n.known.All() {
+	for key, e := range n.addresses.Members.All() {
 		all["member "+key.ID] = e
 	}
 	for key, value := range all {
@@ -189,15 +191,15 @@ func TestWaysFailAtEveryStep(t *testing.T) {
 func breakableNode(t *testing.T) (*node, *breaker) {
 	n := newManyNode(t)
 	text := "default allow\ngroup db name db\ndeny * -> db\n"
-	if err := n.policy.Yield(t.Context(), policy.Document{Version: 1, Text: text}); err != nil {
+	if err := n.policies.Enforcer.Yield(t.Context(), policy.Document{Version: 1, Text: text}); err != nil {
 		t.Fatal(err)
 	}
-	if v, err := n.policy.TestPolicy(t.Context(), api.Flow{From: "10.32.9.9", To: "10.32.1.1"}); err != nil || !v.Allowed || v.NoPolicy {
+	if v, err := n.policies.Enforcer.TestPolicy(t.Context(), api.Flow{From: "10.32.9.9", To: "10.32.1.1"}); err != nil || !v.Allowed || v.NoPolicy {
 		t.Fatalf("an address without a container: %+v, %v; want it allowed", v, err)
 	}
-	b := &breaker{Sequence: *n.sequence}
-	*n.sequence = attach.Sequence{Claims: b, Allocator: n.ipam, Segments: n.catalogue, Roster: n.roster, Policy: b, Names: b}
-	n.host.(*nodetest.Kernel).Wire = func(list []netip.Prefix) error {
+	b := &breaker{Sequence: *n.attach.Sequence}
+	*n.attach.Sequence = attach.Sequence{Claims: b, Allocator: n.addresses.Allocator, Segments: n.addresses.Catalogue, Roster: n.policies.Roster, Policy: b, Names: b}
+	n.wiring.Default.(*nodetest.Kernel).Wire = func(list []netip.Prefix) error {
 		checkDenies(t, n, list)
 		if b.step == "wire" {
 			return errBroken
@@ -211,10 +213,10 @@ func failAt(t *testing.T, n *node, step string, in way) {
 	want := errBroken.Error()
 	if step == "take" {
 		want = wayAddresses[1].Addr().String()
-		if err := n.ipam.Claim(t.Context(), "other", wayAddresses[1], false); err != nil {
+		if err := n.addresses.Allocator.Claim(t.Context(), "other", wayAddresses[1], false); err != nil {
 			t.Fatal(err)
 		}
-		defer n.ipam.GiveBack(t.Context(), "other", wayAddresses[1:])
+		defer n.addresses.Allocator.GiveBack(t.Context(), "other", wayAddresses[1:])
 	}
 	before := n.remains(t)
 	if err := in(t.Context(), n); !strings.Contains(fmt.Sprint(err), want) {
@@ -227,15 +229,15 @@ func failAt(t *testing.T, n *node, step string, in way) {
 }
 
 func checkKernelDenies(t *testing.T, n *node) {
-	n.policy.Sync(t.Context())
-	for _, list := range n.host.(*nodetest.Kernel).Interfaces {
+	n.policies.Enforcer.Sync(t.Context())
+	for _, list := range n.wiring.Default.(*nodetest.Kernel).Interfaces {
 		checkDenies(t, n, list)
 	}
 }
 
 func checkDenies(t *testing.T, n *node, list []netip.Prefix) {
 	for _, p := range list {
-		v, err := n.policy.TestPolicy(t.Context(), api.Flow{From: p.Addr().Prev().String(), To: p.Addr().String()})
+		v, err := n.policies.Enforcer.TestPolicy(t.Context(), api.Flow{From: p.Addr().Prev().String(), To: p.Addr().String()})
 		if err != nil || v.Allowed {
 			t.Errorf("%v is in use and not denied: %+v, %v", p, v, err)
 		}
@@ -250,14 +252,14 @@ func TestFlushWaitsForEveryWay(t *testing.T) {
 			ended, cancel := context.WithCancel(t.Context())
 			cancel()
 			var during error
-			n.host.(*nodetest.Kernel).Wire = func([]netip.Prefix) error {
-				during = n.ipam.Flush(ended)
+			n.wiring.Default.(*nodetest.Kernel).Wire = func([]netip.Prefix) error {
+				during = n.addresses.Allocator.Flush(ended)
 				return nil
 			}
 			if err := in(t.Context(), n); err != nil {
 				t.Fatal(err)
 			}
-			if after := n.ipam.Flush(ended); during == nil || after != nil {
+			if after := n.addresses.Allocator.Flush(ended); during == nil || after != nil {
 				t.Errorf("Flush returns %v during the wiring and %v after it, want it to wait only for that", during, after)
 			}
 		})
@@ -270,8 +272,8 @@ func TestClosedNetworkRefuses(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n := newManyNode(t)
 			before := n.remains(t)
-			n.subnets.OnTake(func(netip.Addr) error {
-				n.networks.Close(networks.Network{}, errBroken)
+			n.addresses.Subnets.OnTake(func(netip.Addr) error {
+				n.addresses.Networks.Close(networks.Network{}, errBroken)
 				return nil
 			})
 			if err := in(t.Context(), n); !errors.Is(err, errBroken) {
@@ -289,14 +291,14 @@ func TestCancelledAttachFails(t *testing.T) {
 	n := newManyNode(t)
 	small := netip.MustParsePrefix("10.33.0.0/30")
 	for _, holder := range []string{"one", "two"} {
-		if _, err := n.ipam.Allocate(t.Context(), holder, small); err != nil {
+		if _, err := n.addresses.Allocator.Allocate(t.Context(), holder, small); err != nil {
 			t.Fatal(err)
 		}
 	}
 	result := make(chan error)
 	go func() { result <- byAttach(api.AddressSpec{Allocate: true, Prefix: small})(t.Context(), n) }()
-	wait.Until(t.Context(), time.Millisecond, func() bool { return len(n.ipam.View().Pending) > 0 })
-	if err := n.ipam.Release(t.Context(), n.ipam.View().Pending[0].OwnerID, false); err != nil {
+	wait.Until(t.Context(), time.Millisecond, func() bool { return len(n.addresses.Allocator.View().Pending) > 0 })
+	if err := n.addresses.Allocator.Release(t.Context(), n.addresses.Allocator.View().Pending[0].OwnerID, false); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-result; err == nil || api.KindOf(err) == api.KindCancelled {
@@ -310,20 +312,20 @@ func TestFlushDoesNotWaitForTheGateway(t *testing.T) {
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	var flushes []error
-	n.endpoints.Gateway = func(context.Context, netip.Prefix) ([]netip.Addr, error) {
+	n.drivers.Endpoints.Gateway = func(context.Context, netip.Prefix) ([]netip.Addr, error) {
 		if len(flushes) == 0 {
-			flushes = append(flushes, n.ipam.Flush(ended))
+			flushes = append(flushes, n.addresses.Allocator.Flush(ended))
 		}
 		return nil, nil
 	}
 	route := api.EndpointRoute{To: netip.MustParsePrefix("192.0.2.0/24")}
-	got, err := n.endpoints.JoinEndpoint(t.Context(), api.EndpointRequest{
+	got, err := n.drivers.Endpoints.JoinEndpoint(t.Context(), api.EndpointRequest{
 		Container: "pod", Interface: "eth0", AddressOnly: true, Gateway: true, Routes: []api.EndpointRoute{route},
 	})
 	if err != nil || len(flushes) != 1 || flushes[0] != nil || len(got.Routes) != 1 {
 		t.Errorf("got %+v, %v, and from Flush %v; want one route and no wait", got, err, flushes)
 	}
-	if held, _ := n.ipam.Holdings(t.Context()); len(held) != 1 {
+	if held, _ := n.addresses.Allocator.Holdings(t.Context()); len(held) != 1 {
 		t.Errorf("the holdings are %v, want one", held)
 	}
 }

@@ -57,7 +57,7 @@ type (
 
 // OpenAllocator creates the allocator for the peer named in self and restores its saved state.
 func OpenAllocator(cfg config.AddressConfig, self ipam.Config, st *store.Store, m *cluster.Mesh, log *slog.Logger) *Allocator {
-	self.Range, self.Init, self.ReclaimAfter, self.Rand = cfg.Range, cfg.Init, cfg.ReclaimAfter, coreloop.NewRand()
+	self.Range, self.Init, self.ReclaimAfter, self.Rand = cfg.Range, cfg.Init, cfg.ReclaimAfter, cluster.NewRand()
 	for _, s := range st.List(ipamPrefix) {
 		if err := self.Saved.Restore(strings.TrimPrefix(s.Key, ipamPrefix), s.Value); err != nil {
 			log.Warn("cannot read part of the saved address allocations; ignoring it", "err", err)

@@ -61,7 +61,7 @@ type catalogueReply struct {
 // OpenCatalogue loads the saved networks and returns the Catalogue. It takes the host's identity from the mesh, and only the ranges from cfg.
 func OpenCatalogue(cfg networks.Config, st *store.Store, m *cluster.Mesh, frames Frames, log *slog.Logger) *Catalogue {
 	self := m.View.Load().Self
-	cfg.Name, cfg.Nickname, cfg.Incarnation, cfg.Rand = self.Name, self.Nickname, self.Incarnation, coreloop.NewRand()
+	cfg.Name, cfg.Nickname, cfg.Incarnation, cfg.Rand = self.Name, self.Nickname, self.Incarnation, cluster.NewRand()
 	l := &Catalogue{
 		core: networks.New(cfg), self: self.Name, mesh: m, store: st, frames: frames, log: log, locals: map[string][]networks.Local{},
 		faults: map[string]string{}, uses: map[string]int{}, watchers: map[chan struct{}]bool{}, coming: map[*networks.Occupant]bool{},

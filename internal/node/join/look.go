@@ -13,7 +13,6 @@ import (
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/cluster"
 	"weave.example/weave/internal/node/cluster/calls"
-	"weave.example/weave/internal/node/cluster/coreloop"
 	"weave.example/weave/internal/node/join/compare"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/ipam"
@@ -154,11 +153,11 @@ func (l *look) openReaders(self peer.PeerView) {
 		return
 	}
 	l.readers = map[peer.Channel]reader{
-		peer.ChannelPolicy:   l.readPolicy(policy.New(policy.Config{Name: self.Name, Incarnation: incarnation, Rand: coreloop.NewRand()})),
-		peer.ChannelNetworks: l.readNetworks(networks.New(networks.Config{Name: self.Name, Incarnation: incarnation, Rand: coreloop.NewRand()})),
-		peer.ChannelClients:  l.readClients(clients.New(clients.Config{Name: self.Name, Incarnation: incarnation, Rand: coreloop.NewRand()})),
+		peer.ChannelPolicy:   l.readPolicy(policy.New(policy.Config{Name: self.Name, Incarnation: incarnation, Rand: cluster.NewRand()})),
+		peer.ChannelNetworks: l.readNetworks(networks.New(networks.Config{Name: self.Name, Incarnation: incarnation, Rand: cluster.NewRand()})),
+		peer.ChannelClients:  l.readClients(clients.New(clients.Config{Name: self.Name, Incarnation: incarnation, Rand: cluster.NewRand()})),
 		// Under another name, the core keeps what the network knows of this host's claims.
-		peer.ChannelSingles: l.readClaims(single.New(single.Config{Incarnation: incarnation, Rand: coreloop.NewRand()})),
+		peer.ChannelSingles: l.readClaims(single.New(single.Config{Incarnation: incarnation, Rand: cluster.NewRand()})),
 	}
 }
 

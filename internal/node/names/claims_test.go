@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weave.example/weave/dns/single"
-	"weave.example/weave/internal/node/cluster/coreloop"
+	"weave.example/weave/internal/node/cluster"
 	"weave.example/weave/internal/node/nodetest"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
@@ -24,7 +24,7 @@ func labelled(pid int, name string) runtime.Container {
 // beside returns the claims of a host that knows of the service db on another host.
 func beside(t *testing.T) *Claims {
 	b := nodetest.NewBase(t)
-	other := single.New(single.Config{Name: peer.Name{2, 9}, Nickname: "there", Incarnation: 1, Rand: coreloop.NewRand()})
+	other := single.New(single.Config{Name: peer.Name{2, 9}, Nickname: "there", Incarnation: 1, Rand: cluster.NewRand()})
 	db := single.Claim{ID: "theirs", Name: "db", Service: "db", Networks: []string{networks.Default}, Single: true}
 	for host, value := range other.Step(time.Now().Add(-time.Hour), single.Want{Claim: db}).Save {
 		b.Store.Keep(store.Save{Key: singlePrefix + host.String(), Value: value})

@@ -37,6 +37,8 @@ type HealthChecks interface {
 	// Watch calls changed with a container's ID whenever Read may have a new result for its directory, until ctx ends. All calls pass the
 	// same ctx and changed.
 	Watch(ctx context.Context, dir string, changed func(id string))
+	// Wait returns once the watches have ended.
+	Wait()
 }
 
 // condition is what is known about the health of a container. The zero value is that of a fit one.

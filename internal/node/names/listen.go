@@ -39,22 +39,6 @@ type listening struct {
 	port    uint16       // of the sockets on the host; the kernel redirects queries to it, unless it is that of address
 }
 
-// OpenService adds the service addresses to the bridge, unless a specific listen address is configured. own is the address for programs on
-// the host. Call it before attaching containers, which get a route to these addresses.
-func OpenService(bridge *netlink.Host, cfg config.NameConfig, own netip.Addr) error {
-	if cfg.Domain == "" || cfg.Listen.IsValid() {
-		_ = bridge.RedirectNames(netip.AddrPort{}) // of an earlier daemon; a kernel without nf_tables has none
-	}
-	if cfg.Domain == "" {
-		return nil
-	}
-	bridge.AnswerNames(cfg.Listen)
-	if cfg.Listen.IsValid() && !cfg.Listen.Addr().IsUnspecified() {
-		return nil
-	}
-	return bridge.EnsureService([]netip.Addr{runtime.ServiceAddress(), own}, !cfg.Listen.IsValid())
-}
-
 // open opens the server's sockets, on the service addresses unless a listen address is configured.
 func (l *Server) open(ctx context.Context) (err error) {
 	at := l.Cfg.Listen

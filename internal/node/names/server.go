@@ -99,7 +99,7 @@ type Stack interface {
 // OpenServer creates the catalogue and opens the server's sockets.
 func OpenServer(ctx context.Context, host ServerConfig) (*Server, error) {
 	self := host.Mesh.View.Load().Self
-	core := dns.New(dns.Config{Name: host.Name, Incarnation: self.Incarnation, Domain: host.Cfg.Domain, Rand: coreloop.NewRand(), Restoring: true})
+	core := dns.New(dns.Config{Name: host.Name, Incarnation: self.Incarnation, Domain: host.Cfg.Domain, Rand: cluster.NewRand(), Restoring: true})
 	l := &Server{ServerConfig: host, index: core.Index(), pinsStale: make(chan struct{}, 1)}
 	l.begin(func() bool { return core.Complete() && l.claimsComplete() })
 	l.loadBar()

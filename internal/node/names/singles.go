@@ -33,7 +33,7 @@ type Singles struct {
 func OpenSingles(st *store.Store, m *cluster.Mesh, log *slog.Logger) *Singles {
 	self := m.View.Load().Self
 	s := &Singles{mesh: m, changed: make(chan struct{}, 1), core: single.New(single.Config{
-		Name: self.Name, Nickname: self.Nickname, Incarnation: self.Incarnation, Rand: coreloop.NewRand(), Ephemeral: self.Ephemeral > 0,
+		Name: self.Name, Nickname: self.Nickname, Incarnation: self.Incarnation, Rand: cluster.NewRand(), Ephemeral: self.Ephemeral > 0,
 	})}
 	for _, saved := range st.List(singlePrefix) {
 		if err := s.core.Restore(saved.Value); err != nil {

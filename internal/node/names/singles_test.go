@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"weave.example/weave/dns/single"
-	"weave.example/weave/internal/node/cluster/coreloop"
+	"weave.example/weave/internal/node/cluster"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
 )
@@ -46,7 +46,7 @@ func restoredClaims(t *testing.T, host string, value []byte) (all string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	core := single.New(single.Config{Name: name, Incarnation: 1, Rand: coreloop.NewRand()})
+	core := single.New(single.Config{Name: name, Incarnation: 1, Rand: cluster.NewRand()})
 	if err := core.Restore(value); err != nil {
 		t.Fatal(err)
 	}

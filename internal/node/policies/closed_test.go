@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/node/addresses/members"
-	"weave.example/weave/internal/node/cluster/coreloop"
+	"weave.example/weave/internal/node/cluster"
 	"weave.example/weave/internal/node/dataplane/datapath"
 	"weave.example/weave/peer"
 	"weave.example/weave/runtime/networks"
@@ -31,7 +31,7 @@ func userLoop(texts ...string) *Enforcer {
 			Name: name, Data: &datapath.Dataplane{Started: time.Now()}, Table: members.New(func() *networks.View { return &networks.View{} }),
 			Ends: noEndpoints{}, Policed: func(bool) {},
 		},
-		core:      policy.New(policy.Config{Name: name, Incarnation: 1, Rand: coreloop.NewRand()}),
+		core:      policy.New(policy.Config{Name: name, Incarnation: 1, Rand: cluster.NewRand()}),
 		log:       slog.New(slog.DiscardHandler),
 		user:      policyUser{counts: filter.NewCounts()},
 		uncovered: map[string][]netip.Addr{},

@@ -324,7 +324,7 @@ func OpenEnforcer(host Config, log *slog.Logger) *Enforcer {
 	self := host.Mesh.View.Load().Self
 	l := &Enforcer{
 		Config: host, log: log,
-		core:      policy.New(policy.Config{Name: host.Name, Incarnation: self.Incarnation, Rand: coreloop.NewRand()}),
+		core:      policy.New(policy.Config{Name: host.Name, Incarnation: self.Incarnation, Rand: cluster.NewRand()}),
 		outdated:  make(chan struct{}, 1),
 		uncovered: map[string][]netip.Addr{},
 		dirty:     map[peer.Name]bool{},

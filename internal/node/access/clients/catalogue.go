@@ -64,7 +64,7 @@ type Catalogue struct {
 // Open loads the saved clients.
 func Open(host Host) *Catalogue {
 	self := host.Mesh.View.Load().Self
-	c := &Catalogue{Host: host, core: clients.New(clients.Config{Name: self.Name, Incarnation: self.Incarnation, Rand: coreloop.NewRand()})}
+	c := &Catalogue{Host: host, core: clients.New(clients.Config{Name: self.Name, Incarnation: self.Incarnation, Rand: cluster.NewRand()})}
 	c.live.Store(&map[string]hosting{})
 	for _, s := range c.Store.List(savePrefix) {
 		if err := c.core.Restore(s.Value); err != nil {

@@ -2,9 +2,7 @@ package coreloop
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
-	mathrand "math/rand/v2"
 	"sync/atomic"
 	"time"
 
@@ -84,13 +82,6 @@ type call[In, Reply any] struct {
 	in    In
 	id    uint64
 	reply chan<- Reply // buffered; nil if no reply is expected
-}
-
-// NewRand returns an unpredictable source of randomness for a core.
-func NewRand() mathrand.Source {
-	var seed [32]byte
-	_, _ = rand.Read(seed[:]) // crypto/rand never fails
-	return mathrand.NewChaCha8(seed)
 }
 
 // New returns the loop for a core and subscribes it to a channel of the mesh. The mesh must have published its first view.

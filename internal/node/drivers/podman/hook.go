@@ -8,7 +8,6 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/config"
-	"weave.example/weave/internal/node/drivers"
 	"weave.example/weave/internal/node/inventory"
 	"weave.example/weave/internal/node/names"
 	"weave.example/weave/internal/node/wiring/ports"
@@ -22,8 +21,17 @@ type Hooks struct {
 	Records *inventory.Records
 	Ports   *ports.Ports
 	Naming  *names.Registrar
-	Watcher *drivers.Watcher
+	Watcher Watcher
 	Log     *slog.Logger
+}
+
+// Watcher attaches and releases containers; see drivers.Watcher.
+type Watcher interface {
+	Arrive(context.Context, runtime.Container) error
+	Join(ctx context.Context, c runtime.Container, all bool) error
+	JoinedByPlugin(runtime.Container) bool
+	Hooked(context.Context, runtime.Container)
+	Ended(ctx context.Context, id string, removed bool) error
 }
 
 // Operations returns the operations of the hook.
