@@ -29,7 +29,7 @@ type rule struct {
 
 const (
 	coreReason = "a core decides from its arguments alone, so that it can be simulated, replayed and fuzzed"
-	edgeReason = "an edge knows the core in its own folder; only internal/node connects the parts"
+	edgeReason = "an edge knows the core in its own folder; only the daemon connects the parts"
 )
 
 // engineSuite lists the imports of the test that all engines share.
@@ -98,7 +98,6 @@ var rules = map[string]rule{
 		tests:  []string{"internal/api/client", "internal/testing/nstest"},
 		reason: "the server knows the parts by their handlers",
 	},
-	"internal/node/status":        {may: []string{"internal/api", "internal/view/render", "internal/node/calls", "peer"}, reason: "it knows the host by its description"},
 	"internal/view/ui":            {tests: []string{"internal/api/server", "internal/api", "netns-tests/browser"}, reason: "the page knows the daemon only by its survey"},
 	"netns-tests/browser":         {may: []string{"internal/testing/skip"}, reason: "a browser knows nothing of weave"},
 	"internal/store":              {may: []string{"internal/util/diskfault", "internal/util/fileutil", "internal/store/upgrade"}, reason: edgeReason},
@@ -127,114 +126,50 @@ var rules = map[string]rule{
 		may:    []string{"dns", "ipam", "peer", "runtime", "runtime/docker", "runtime/podman", "runtime/proxy", "runtime/netlink", "stack/filter", "runtime/kubernetes/client", "internal/util/textfile"},
 		reason: "configuration is data of the parts that it is for",
 	},
-	"internal/node/datapath": {
+	"internal/node/dataplane/datapath": {
 		may: []string{
-			"internal/node/queue", "peer", "peer/wire", "peer/session", "peer/link", "stack", "stack/filter", "stack/gateway", "stack/tally", "runtime", "runtime/netlink", "runtime/netlink/fastdp",
+			"internal/util/queue", "peer", "peer/wire", "peer/session", "peer/link", "stack", "stack/filter", "stack/gateway", "stack/tally", "runtime", "runtime/netlink", "runtime/netlink/fastdp",
 		},
-		reason: "frames are moved by what package paths publishes",
+		reason: "frames are moved by what package dataplane publishes",
 	},
-	"internal/node/paths": {
+	"internal/node/cluster/calls/callstest": {may: []string{"internal/node/cluster/calls", "peer"}, reason: "it stands in for the mesh"},
+	"internal/node/cluster/calls":           {may: []string{"internal/api", "internal/util/queue", "peer"}, tests: []string{"internal/node/cluster/calls", "internal/node/cluster/calls/callstest"}, reason: "calls are independent of their methods"},
+	"internal/util/queue":                   {reason: "queues are independent of their contents"},
+	"internal/node/join/compare":            {pure: true, may: []string{"dns/single", "internal/api", "peer", "peer/clients", "runtime/networks"}, reason: coreReason},
+	"internal/node/observe/trace": {
 		may: []string{
-			"internal/node/config", "internal/node/datapath", "internal/node/queue", "internal/api", "internal/store",
-			"peer", "peer/wire", "peer/session", "stack", "runtime", "runtime/netlink", "runtime/encryption", "runtime/encryption/manager", "runtime/encryption/wireguard", "runtime/netlink/fastdp",
-		},
-		tests:  []string{"peer/link", "stack/filter", "stack/host", "tun/tuntest"},
-		reason: "the mesh decides membership",
-	},
-	"internal/node/mesh": {
-		may: []string{
-			"internal/util/ticker", "internal/util/wait", "internal/node/config", "internal/node/paths", "internal/node/queue", "internal/api", "internal/store", "peer", "peer/control", "runtime", "runtime/netlink", "runtime/netlink/netns",
-		},
-		reason: "membership is independent of containers and names",
-	},
-	"internal/node/calls/callstest": {may: []string{"internal/node/calls", "peer"}, reason: "it stands in for the mesh"},
-	"internal/node/calls":           {may: []string{"internal/api", "internal/node/queue", "peer"}, tests: []string{"internal/node/calls", "internal/node/calls/callstest"}, reason: "calls are independent of their methods"},
-	"internal/node/survey":          {may: []string{"internal/api", "internal/node/calls", "internal/node/queue", "peer", "runtime"}, tests: []string{"internal/node/calls/callstest"}, reason: "hosts describe themselves"},
-	"internal/node/hosts":           {may: []string{"internal/api", "internal/node/calls", "internal/node/mesh", "internal/util/wait", "peer"}, reason: "it asks the mesh and the other hosts"},
-	"internal/node/queue":           {reason: "queues are independent of their contents"},
-	"internal/node/joining": {
-		may: []string{
-			"dns/single", "internal/api", "internal/util/fileutil", "internal/node/allocator", "internal/node/calls", "internal/node/clients",
-			"internal/node/coreloop", "internal/node/joining/compare", "internal/node/mesh", "internal/node/names", "internal/node/networks",
-			"internal/node/policies", "internal/node/singles", "internal/node/subnets", "internal/view/render", "internal/store", "ipam", "peer",
-			"peer/clients", "runtime/networks", "stack/filter", "stack/policy",
-		},
-		reason: "it knows each kind of replicated state, and containers only by their descriptions",
-	},
-	"internal/node/joining/compare": {pure: true, may: []string{"dns/single", "internal/api", "peer", "peer/clients", "runtime/networks"}, reason: coreReason},
-	"internal/node/trace": {
-		may: []string{
-			"dns", "internal/api", "internal/directory", "internal/node/calls", "internal/node/ports", "internal/node/trace/diagnosis",
+			"dns", "internal/api", "internal/directory", "internal/node/cluster/calls", "internal/node/wiring/ports", "internal/node/observe/trace/diagnosis",
 			"internal/util/resolvconf", "peer", "runtime", "runtime/netlink", "runtime/process", "stack/filter",
 		},
 		reason: "a trace looks at containers through their ports, and changes nothing",
 	},
-	"internal/node/trace/diagnosis": {pure: true, may: []string{"internal/api", "internal/tool/suggest", "stack/filter"}, tests: []string{"internal/view/render"}, reason: coreReason},
-	"internal/node/coreloop": {
-		may:    []string{"internal/node/queue", "internal/node/mesh", "internal/store", "peer"},
+	"internal/node/observe/trace/diagnosis": {pure: true, may: []string{"internal/api", "internal/tool/suggest", "stack/filter"}, tests: []string{"internal/view/render"}, reason: coreReason},
+	"internal/node/cluster/coreloop": {
+		may:    []string{"internal/util/queue", "internal/node/cluster", "internal/store", "peer"},
 		reason: "it drives any core alike",
 	},
-	"internal/node/policies": {
-		may: []string{
-			"internal/api", "internal/directory", "internal/node/calls", "internal/node/coreloop", "internal/node/datapath", "internal/node/members",
-			"internal/node/mesh", "internal/node/queue", "internal/store", "internal/util/textfile", "peer", "peer/gossip", "runtime", "runtime/netlink",
-			"stack/filter", "stack/gateway", "stack/policy",
-		},
-		tests:  []string{"internal/node/calls/callstest", "internal/testing/nstest", "runtime/networks", "stack/tally"},
-		reason: "policies are about endpoints, wherever these come from",
-	},
-	"internal/node/grants": {
-		may: []string{
-			"internal/api", "internal/node/calls", "internal/node/members", "internal/node/ports", "internal/node/queue", "internal/node/records",
-			"internal/store", "internal/util/wait", "ipam", "peer", "runtime", "stack/policy",
-		},
-		reason: "a label's addresses are independent of the container's way in",
-	},
-	"internal/node/members": {
+	"internal/node/addresses/members": {
 		may:    []string{"internal/api", "internal/directory", "peer", "runtime", "runtime/networks", "stack/filter", "stack/policy"},
 		reason: "who is in the network is independent of what the policy allows",
 	},
-	"internal/node/discovery": {
+	"internal/node/observe/flows": {
 		may: []string{
-			"dns", "internal/api", "internal/node/members", "internal/node/queue", "internal/util/ticker", "peer", "runtime", "runtime/discovery",
-			"runtime/networks", "stack/filter", "stack/policy",
-		},
-		reason: "it shows what hosts have announced, and asks no engine",
-	},
-	"internal/node/flows": {
-		may: []string{
-			"internal/api", "internal/directory", "internal/node/members", "internal/node/queue", "peer", "runtime", "stack/filter",
+			"internal/api", "internal/directory", "internal/node/addresses/members", "internal/util/queue", "peer", "runtime", "stack/filter",
 			"stack/tally",
 		},
 		reason: "flows are counts with names, wherever the packets are counted",
 	},
-	"internal/tool/suggest": {pure: true, may: []string{"internal/api", "internal/view/render", "stack/filter", "stack/tally"}, tests: []string{"internal/node/flows"}, reason: "a policy follows from flows and their ends alone"},
+	"internal/tool/suggest": {pure: true, may: []string{"internal/api", "internal/view/render", "stack/filter", "stack/tally"}, tests: []string{"internal/node/observe/flows"}, reason: "a policy follows from flows and their ends alone"},
 	"internal/directory":    {pure: true, may: []string{"dns/single", "internal/api"}, reason: coreReason + "; it knows hosts and containers by their descriptions"},
-	"internal/node/allocator": {
+	"internal/node/drivers/docker": {
 		may: []string{
-			"internal/api", "internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/node/queue",
-			"internal/node/records", "internal/store", "ipam", "peer",
-		},
-		reason: "the allocator knows holders only by their owner IDs",
-	},
-	"internal/node/docker": {
-		may: []string{
-			"internal/api", "internal/api/server", "internal/node/allocator", "internal/node/attach", "internal/node/config",
-			"internal/node/engines", "internal/node/names", "internal/node/networks", "internal/node/ports", "internal/node/queue",
-			"internal/node/records", "internal/node/resolver", "internal/node/subnets", "internal/node/targets", "internal/node/withdrawals",
+			"internal/api", "internal/api/server", "internal/node/addresses", "internal/node/attach", "internal/node/config",
+			"internal/node/inventory", "internal/node/names", "internal/node/wiring/ports", "internal/util/queue",
 			"internal/store", "peer", "runtime", "runtime/docker", "runtime/netlink", "runtime/networks", "runtime/plugin",
-			"internal/node/residents", "runtime/hostsfile", "runtime/proxy", "runtime/shim",
+			"runtime/hostsfile", "runtime/proxy", "runtime/shim",
 		},
-		tests:  []string{"internal/node/subnets/subnetstest", "ipam"},
+		tests:  []string{"internal/node/addresses/subnetstest", "ipam"},
 		reason: "only this part knows the peculiarities of Docker; it knows nothing of policies, clients and the data plane",
-	},
-	"internal/node/endpoints": {
-		may: []string{
-			"internal/api", "internal/api/left", "internal/node/attach", "internal/node/ports", "internal/node/records", "runtime",
-			"runtime/cni", "runtime/networks",
-		},
-		tests:  []string{"internal/node/nodetest"},
-		reason: "plugins request interfaces; other packages create and filter them",
 	},
 	"internal/platform/kubernetes/cniplugin": {
 		may:    []string{"internal/api/client", "internal/api/left", "internal/api", "runtime/cni", "runtime/netlink"},
@@ -244,22 +179,14 @@ var rules = map[string]rule{
 		may:    []string{"runtime/kubernetes"},
 		reason: "test cases are independent of their implementations",
 	},
-	"internal/node/capture": {
+	"internal/node/observe/capture": {
 		may: []string{
-			"internal/api", "internal/directory", "internal/node/ports", "internal/node/queue", "internal/pcap/pcapfilter", "peer", "runtime",
+			"internal/api", "internal/directory", "internal/node/wiring/ports", "internal/util/queue", "internal/pcap/pcapfilter", "peer", "runtime",
 			"runtime/netlink", "runtime/netlink/netns",
 		},
 		reason: "a capture watches containers' interfaces, and never the data path; calls and the survey are given to it",
 	},
-	"internal/node/podpolicies/inventory": {pure: true, may: []string{"internal/api", "runtime/kubernetes"}, reason: coreReason},
-	"internal/node/podpolicies": {
-		may: []string{
-			"runtime/netlink/firewall", "internal/node/policies", "internal/api", "runtime/kubernetes", "runtime/kubernetes/client", "runtime/kubernetes/netpolicy", "runtime", "runtime/netlink", "stack/filter",
-			"internal/node/podpolicies/inventory",
-		},
-		tests:  []string{"internal/testing/nstest", "runtime/kubernetes/fakeapi", "runtime/kubernetes/netpolicy/policytest"},
-		reason: "a cluster's policies apply to its pods, however they were attached",
-	},
+	"internal/node/policies/workloads": {pure: true, may: []string{"internal/api", "runtime/kubernetes"}, reason: coreReason},
 	"internal/tool/lab": {
 		may:    []string{"internal/util/fileutil", "internal/util/peercred", "internal/util/thread", "stack/faults", "stack/host", "tun", "runtime/sandbox", "runtime/netlink/netns", "runtime/netlink/nft"},
 		reason: "a lab needs no daemon; its hosts run the program as a user would",
@@ -273,19 +200,12 @@ var rules = map[string]rule{
 		may:    []string{"internal/util/resolvconf", "internal/node/config", "internal/util/textfile", "peer", "peer/control", "peer/wire", "runtime/netlink", "runtime/netlink/nft", "runtime/sandbox", "runtime/netlink/fastdp", "runtime/netlink/firewall", "runtime/netlink/netns", "internal/api", "internal/util/fileutil"},
 		reason: "it looks at the host as a new daemon finds it, and knows a running one only by its report",
 	},
-	"internal/node/keeper": {
+	"internal/node/wiring/keeper": {
 		may: []string{
 			"dns/server", "internal/util/fileutil", "internal/util/peercred", "internal/util/resident", "internal/util/ticker", "runtime",
 			"runtime/netlink/fastdp", "runtime/netlink/firewall", "runtime/netlink/netns", "runtime/netlink/queries",
 		},
 		reason: "it keeps files, and knows neither containers nor keys",
-	},
-	"internal/node/names": {
-		may: []string{
-			"dns", "dns/server", "dns/single", "internal/api", "internal/node/config", "internal/node/coreloop", "internal/node/keeper", "internal/node/mesh",
-			"internal/store", "peer", "runtime", "runtime/netlink", "runtime/netlink/queries", "runtime/rootless", "stack", "stack/host",
-		},
-		reason: "names know their holders only by their owner IDs",
 	},
 	"internal/platform/podman/hook": {
 		may:    []string{"runtime/hostsfile", "internal/api", "internal/util/textfile", "runtime"},
@@ -295,190 +215,55 @@ var rules = map[string]rule{
 		may:    []string{"internal/util/thread", "internal/api/client", "internal/api/left", "internal/api", "runtime", "runtime/netavark", "runtime/netlink"},
 		reason: "it runs when Podman sets up a network, beside the daemon",
 	},
-	"internal/node/podman": {
+	"internal/node/drivers/podman": {
 		may: []string{
-			"internal/api", "internal/node/config", "internal/node/containers", "internal/node/naming", "internal/node/networks",
-			"internal/node/ports", "internal/node/records", "internal/node/residents", "internal/node/resolver", "internal/platform/podman/hook",
+			"internal/api", "internal/node/config", "internal/node/drivers", "internal/node/names", "internal/node/addresses",
+			"internal/node/wiring/ports", "internal/node/inventory", "internal/platform/podman/hook",
 			"internal/store", "peer", "runtime", "runtime/netavark", "runtime/networks", "runtime/podman",
 		},
 		tests:  []string{"internal/node/nodetest"},
 		reason: "only this part knows the peculiarities of Podman; it knows nothing of policies, clients and the data plane",
 	},
-	"internal/node/records": {
-		may:    []string{"dns", "internal/api", "internal/store", "runtime"},
-		tests:  []string{"internal/node/nodetest"},
-		reason: "the records are opened first, and depend on no part",
-	},
-	"internal/node/residents": {
-		may:    []string{"internal/api/left", "internal/node/ports", "runtime", "stack/filter"},
-		tests:  []string{"internal/node/nodetest", "runtime/netlink"},
-		reason: "which containers share a namespace is independent of what follows from it",
-	},
-	"internal/node/engines": {
-		may:    []string{"internal/api", "internal/node/config", "internal/util/ticker", "runtime", "runtime/plugin"},
-		reason: "a connection to an engine is independent of what its events cause",
-	},
-	"internal/node/health": {
-		may: []string{
-			"internal/api/left", "internal/node/engines", "internal/node/names", "internal/node/ports", "internal/node/records",
-			"internal/node/residents", "internal/store", "runtime",
-		},
-		tests:  []string{"internal/node/nodetest"},
-		reason: "health is read from engines; its listeners subscribe",
-	},
-	"internal/node/singles": {
-		may: []string{
-			"dns", "dns/single", "internal/api", "internal/node/coreloop", "internal/node/engines", "internal/node/mesh", "internal/node/names",
-			"internal/node/ports", "internal/node/queue", "internal/node/records", "internal/store", "peer", "runtime",
-			"internal/node/residents", "internal/util/fileutil",
-		},
-		tests:  []string{"internal/node/nodetest", "runtime/networks"},
-		reason: "a claim is made before a container has addresses or an interface",
-	},
-	"internal/node/resolver": {
-		may: []string{
-			"dns", "dns/server", "dns/single", "internal/node/config", "internal/node/names", "internal/node/ports", "internal/node/records",
-			"internal/util/resolvconf", "runtime", "runtime/networks", "runtime/process",
-		},
-		tests:  []string{"internal/api", "internal/node/nodetest"},
-		reason: "the meaning of a name changes nothing",
-	},
-	"internal/node/targets": {
-		may: []string{
-			"dns", "internal/api", "internal/directory", "internal/node/engines", "internal/node/names", "internal/node/ports",
-			"internal/node/records", "runtime", "runtime/netlink", "stack/filter",
-		},
-		tests:  []string{"internal/node/nodetest"},
-		reason: "finding a container is independent of what is done with it",
-	},
-	"internal/node/naming": {
-		may: []string{
-			"dns", "internal/api", "internal/node/config", "internal/node/engines", "internal/node/health", "internal/node/names",
-			"internal/node/ports", "internal/node/records", "internal/node/singles", "internal/node/targets", "runtime", "runtime/hostsfile",
-			"runtime/netlink",
-			"internal/node/residents",
-		},
-		reason: "a container's names are independent of its way in",
-	},
-	"internal/node/attach": {
-		may: []string{
-			"internal/api", "internal/node/allocator", "internal/node/config", "internal/node/names", "internal/node/naming",
-			"internal/node/ports", "internal/node/records", "internal/node/subnets", "internal/node/targets", "ipam", "runtime",
-			"runtime/netlink", "runtime/networks", "stack/filter", "stack/policy",
-			"internal/api/left", "internal/node/residents",
-		},
-		tests:  []string{"internal/node/nodetest"},
-		reason: "attaching is independent of the data plane and of any one engine",
-	},
-	"internal/node/inuse": {
-		may: []string{
-			"internal/api", "internal/node/allocator", "internal/node/config", "internal/node/ports", "internal/node/records",
-			"internal/node/subnets", "internal/util/ticker", "runtime/netlink",
-		},
-		reason: "it tells the allocator what the interfaces have",
-	},
-	"internal/node/withdrawals": {
-		may: []string{
-			"internal/api", "internal/directory", "internal/util/fileutil", "internal/node/allocator", "internal/node/attach",
-			"internal/node/config", "internal/node/engines", "internal/node/names", "internal/node/networks", "internal/node/ports",
-			"internal/node/queue", "internal/node/records", "internal/node/subnets", "internal/node/targets", "internal/store", "ipam", "runtime",
-			"runtime/netlink", "runtime/networks",
-		},
-		tests:  []string{"internal/node/naming", "internal/node/nodetest", "internal/node/residents", "stack/policy"},
-		reason: "it takes interfaces away and back through package attach",
-	},
 	"internal/node/nodetest": {
 		may: []string{
-			"internal/node/config", "internal/node/engines", "internal/node/mesh", "internal/node/names", "internal/node/ports",
-			"internal/node/records", "internal/store", "peer", "runtime", "runtime/netlink", "runtime/networks",
+			"internal/node/config", "internal/node/inventory", "internal/node/cluster", "internal/node/names", "internal/node/wiring/ports",
+			"internal/store", "peer", "runtime", "runtime/netlink", "runtime/networks",
 		},
 		reason: "it stands in for the kernel and the engines",
 	},
-	"internal/node/containers": {
+	"internal/node/wiring/rootless": {
 		may: []string{
-			"internal/api", "internal/node/allocator", "internal/node/attach", "internal/node/config", "internal/node/engines",
-			"internal/node/health", "internal/node/names", "internal/node/naming", "internal/node/ports", "internal/node/records",
-			"internal/node/singles", "internal/node/subnets", "internal/node/targets", "internal/node/withdrawals", "internal/store",
-			"internal/util/ticker", "ipam", "runtime", "runtime/netlink", "stack/filter",
-			"internal/api/left", "internal/node/queue", "internal/node/residents", "internal/util/fileutil",
-		},
-		tests:  []string{"internal/node/nodetest"},
-		reason: "it decides when to attach, for any engine",
-	},
-	"internal/node/expose": {
-		may: []string{
-			"dns", "dns/single", "internal/api", "internal/directory", "internal/node/allocator", "internal/node/attach", "internal/node/config",
-			"internal/node/hostnet", "internal/node/names", "internal/node/ports", "internal/node/records", "internal/node/subnets",
-			"internal/store", "internal/util/peercred", "ipam", "runtime", "runtime/netlink", "runtime/networks", "stack/host",
-		},
-		tests:  []string{"internal/node/mesh", "peer", "stack/policy"},
-		reason: "the host joins networks on any stack, and knows neither containers nor services",
-	},
-	"internal/node/hostnet": {
-		may: []string{
-			"internal/api", "internal/node/ports", "internal/node/rootless", "internal/util/ticker", "internal/util/wait", "runtime",
-			"runtime/netlink", "stack/host",
-		},
-		reason: "it carries the addresses and ports that its callers choose",
-	},
-	"internal/node/services": {
-		may: []string{
-			"dns", "internal/api", "internal/directory", "internal/node/expose", "internal/node/hostnet", "internal/node/names",
-			"internal/node/queue", "internal/store", "runtime", "runtime/networks", "stack/host",
-		},
-		reason: "services use the host's memberships, on any stack",
-	},
-	"internal/node/rootless": {
-		may: []string{
-			"internal/node/datapath", "internal/node/keeper", "runtime", "runtime/netlink", "runtime/rootless", "stack", "stack/filter", "stack/host", "tun",
+			"internal/node/dataplane/datapath", "internal/node/wiring/keeper", "runtime", "runtime/netlink", "runtime/rootless", "stack", "stack/filter", "stack/host", "tun",
 		},
 		reason: "it creates interfaces; its callers allocate addresses",
 	},
-	"internal/node/ports": {
+	"internal/node/wiring/ports": {
 		may: []string{
-			"internal/api", "internal/node/datapath", "internal/store", "peer/wire", "runtime", "runtime/netlink", "runtime/networks",
+			"internal/api", "internal/node/dataplane/datapath", "internal/store", "peer/wire", "runtime", "runtime/netlink", "runtime/networks",
 			"stack", "tun",
 		},
 		tests:  []string{"internal/node/nodetest"},
 		reason: "its callers assign network numbers and addresses",
 	},
-	"internal/node/networks": {
+	"internal/node/addresses/subnetstest": {may: []string{"internal/api", "ipam"}, reason: "it stands in for the allocator"},
+	"internal/node/access/clients": {
 		may: []string{
-			"internal/api", "internal/node/config", "internal/node/coreloop", "internal/node/mesh", "internal/node/queue", "internal/store",
-			"internal/util/wait", "peer", "runtime", "runtime/netlink", "runtime/networks",
-		},
-		reason: "which networks there are has nothing to do with how engines use them",
-	},
-	"internal/node/subnets": {
-		may:    []string{"internal/api", "internal/node/ports", "internal/node/queue", "ipam", "peer", "runtime/networks"},
-		tests:  []string{"internal/node/subnets/subnetstest", "runtime"},
-		reason: "addresses in networks are the same for all engines",
-	},
-	"internal/node/subnets/subnetstest": {may: []string{"internal/api", "ipam"}, reason: "it stands in for the allocator"},
-	"internal/node/clients": {
-		may: []string{
-			"internal/node/allocator", "internal/node/coreloop", "internal/node/datapath", "internal/node/mesh", "internal/node/names", "internal/node/queue",
+			"internal/node/addresses", "internal/node/cluster/coreloop", "internal/node/dataplane/datapath", "internal/node/cluster", "internal/node/names", "internal/util/queue",
 			"internal/api", "internal/store", "dns", "ipam", "peer", "peer/clients", "peer/session", "peer/wire", "runtime", "runtime/netlink", "runtime/networks",
 			"stack", "stack/gateway", "stack/host", "tun",
 		},
-		tests:  []string{"internal/node/config", "internal/node/paths"},
+		tests:  []string{"internal/node/config", "internal/node/dataplane"},
 		reason: "clients are stations of the Ethernet, and know nothing of containers and policies",
 	},
-	"internal/node/links": {
-		may: []string{
-			"internal/util/ticker", "internal/node/config", "internal/node/ports", "internal/node/mesh", "internal/node/paths", "internal/node/queue",
-			"internal/store", "peer", "runtime", "runtime/netlink", "tun",
-		},
-		reason: "the host's interfaces are there for containers and paths, and know nothing of names and policies",
-	},
-	"internal/node":         {may: []string{"*"}, reason: "the one place that connects the parts"},
+	"internal/node/part":    {may: []string{"internal/api", "internal/node/config", "internal/store", "peer"}, reason: "it is what all folders share"},
+	"internal/node":         {may: []string{"*"}, reason: "it opens the folders"},
 	"internal/tool/migrate": {may: []string{"*"}, reason: "it imports internal/node, so only cmd/weave and its cli can import it"},
 	"cmd/weave": {
 		may: []string{
 			"cmd/weave/cli", "internal/launch", "internal/platform/podman", "internal/platform/kubernetes", "internal/view/console", "internal/tool/lab", "internal/tool/run", "internal/tool/migrate",
-			"internal/node", "internal/node/config", "internal/node/keeper", "internal/node/rootless", "runtime/shim",
+			"internal/node", "internal/node/config", "internal/node/wiring/keeper", "internal/node/wiring/rootless", "runtime/shim",
 		},
-		tests:  []string{"internal/api/client", "internal/api/server", "internal/node/status", "cmd/weave/cli/clitest", "internal/api", "internal/tool/check", "internal/util/fileutil", "runtime/sandbox"},
+		tests:  []string{"internal/api/client", "internal/api/server", "internal/node/observe", "cmd/weave/cli/clitest", "internal/api", "internal/tool/check", "internal/util/fileutil", "runtime/sandbox"},
 		reason: "it only chooses the program",
 	},
 	"cmd/weave/cli": {
@@ -493,7 +278,7 @@ var rules = map[string]rule{
 	"cmd/weave/cli/clitest": {may: []string{"internal/api/server", "internal/api"}, reason: "a fake daemon has only an API"},
 	"internal/launch": {
 		may: []string{
-			"internal/node/docker", "internal/util/peercred", "internal/api/client", "internal/api", "internal/node", "internal/node/config", "internal/view/console", "internal/util/fileutil",
+			"internal/node/drivers/docker", "internal/util/peercred", "internal/api/client", "internal/api", "internal/node", "internal/node/config", "internal/view/console", "internal/util/fileutil",
 			"internal/util/diskfault", "internal/view/render", "internal/util/resident", "internal/util/ticker", "runtime/discovery", "runtime/sandbox", "runtime/shim", "packaging",
 		},
 		tests:  []string{"internal/view/console/consoletest"},
@@ -547,6 +332,19 @@ var rules = map[string]rule{
 
 	"internal/util/inetsum": {pure: true, reason: "every package may import it"},
 	"internal/util/xtables": {reason: "reading a table is independent of what is sought in it"},
+}
+
+// folders lists the daemon's folders. The root package of each may import all but the later ones. Their other packages have rules.
+var folders = strings.Fields("dataplane cluster wiring inventory addresses names policies attach access drivers observe join")
+
+// folderOf returns the index of a package's folder, or -1.
+func folderOf(pkg string) int {
+	rest, below := strings.CutPrefix(pkg, "internal/node/")
+	if !below {
+		return -1
+	}
+	folder, _, _ := strings.Cut(rest, "/")
+	return slices.Index(folders, folder)
 }
 
 // bannedInCores lists the imports that a core must not have, with the reason.
@@ -611,7 +409,9 @@ func checkFile(t *testing.T, fset *token.FileSet, module, file string, f *ast.Fi
 	t.Helper()
 	pkg := path.Dir(file)
 	r, known := rules[pkg]
-	if !known {
+	if !known && path.Dir(pkg) == "internal/node" && folderOf(pkg) >= 0 {
+		r.may = []string{"*"}
+	} else if !known {
 		t.Errorf("%s: package %s has no rule; add one to the table in internal/arch_test.go", file, pkg)
 		return
 	}
@@ -638,6 +438,9 @@ func checkImport(t *testing.T, module, file, pkg, name string, r rule, test bool
 		if !test || ours != pkg && ours != "internal/testing/skip" && ours != "internal/testing/area" && !allowed(r.tests, ours) { // an external test imports its own package
 			t.Errorf("%s imports %s: %s", file, name, r.reason)
 		}
+	}
+	if at := folderOf(pkg); at >= 0 && folderOf(strings.TrimPrefix(name, module)) > at && !test {
+		t.Errorf("%s imports %s: that folder is opened later; let it subscribe", file, name)
 	}
 	if strings.HasPrefix(name, "github.com/urfave/cli") && pkg != "cmd/weave/cli" && (pkg != "cmd/weave" || !test) {
 		t.Errorf("%s imports %s: only cmd/weave/cli knows flags; pass their values", file, name)
@@ -716,7 +519,7 @@ func misplaced(pkg string, n ast.Node) string {
 		saved := map[string]bool{} // fields that were copied to a variable
 		for _, s := range n.List {
 			if a, ok := s.(*ast.AssignStmt); ok && len(a.Lhs) == 1 {
-				if _, isFunc := a.Rhs[0].(*ast.FuncLit); isFunc && saved[types.ExprString(a.Lhs[0])] && pkg == "internal/node" {
+				if _, isFunc := a.Rhs[0].(*ast.FuncLit); isFunc && saved[types.ExprString(a.Lhs[0])] && (pkg == "internal/node" || path.Dir(pkg) == "internal/node") {
 					return "a callback is wrapped; let listeners subscribe"
 				}
 				saved[types.ExprString(a.Rhs[0])] = true

@@ -34,9 +34,9 @@ func declared(f *ast.File, within ast.Node, do func(name, typ string)) {
 	packages := map[string]string{}
 	for _, imp := range f.Imports {
 		if _, dir, below := strings.Cut(strings.Trim(imp.Path.Value, `"`), "/internal/node/"); below && imp.Name != nil {
-			packages[imp.Name.Name] = dir
+			packages[imp.Name.Name] = path.Base(dir)
 		} else if below {
-			packages[path.Base(dir)] = dir
+			packages[path.Base(dir)] = path.Base(dir)
 		}
 	}
 	ast.Inspect(within, func(n ast.Node) bool {
@@ -83,17 +83,31 @@ func foreignWrites(files []*ast.File, parts map[string]bool) (found []ast.Expr) 
 	return found
 }
 
-// daemonParts returns the types of the parts that the daemon holds.
+// daemonDirs returns the directories of the packages that hold parts.
+func daemonDirs() []string {
+	folders, _ := filepath.Glob("node/*") // the patterns are valid
+	below, _ := filepath.Glob("node/*/*")
+	return slices.Concat(folders, below, []string{"tool/migrate", "node"})
+}
+
+// daemonParts returns the types of the parts that the folders hold.
 func daemonParts(t *testing.T, fset *token.FileSet) map[string]bool {
 	parts := map[string]bool{}
-	for _, f := range parseDir(t, fset, "node") {
-		ast.Inspect(f, func(n ast.Node) bool {
-			if spec, is := n.(*ast.TypeSpec); is && spec.Name.Name == "node" {
-				declared(f, spec, func(_, typ string) { parts[typ] = true })
+	for _, folder := range folders {
+		for _, f := range parseDir(t, fset, "node/"+folder) {
+			for n := range ast.Preorder(f) {
+				spec, is := n.(*ast.TypeSpec)
+				if !is || spec.Name.Name != "Parts" {
+					continue
+				}
+				declared(f, spec, func(_, typ string) { parts[typ] = !strings.HasSuffix(typ, ".Parts") })
+				for _, field := range spec.Type.(*ast.StructType).Fields.List {
+					parts[folder+"."+strings.TrimPrefix(types.ExprString(field.Type), "*")] = true
+				}
 			}
-			return true
-		})
+		}
 	}
+	delete(parts, "part.Daemon")
 	return parts
 }
 
@@ -101,13 +115,15 @@ func daemonParts(t *testing.T, fset *token.FileSet) map[string]bool {
 func TestPartsAreNoPaths(t *testing.T) {
 	fset := token.NewFileSet()
 	parts := daemonParts(t, fset)
-	dirs, _ := filepath.Glob("node/*") // the pattern is valid
-	files := map[string][]*ast.File{}  // by package
-	holds := map[[2]string]string{}    // the package of the part in a package's field or parameter
-	for _, dir := range append(dirs, "tool/migrate", "node") {
+	files := map[string][]*ast.File{} // by package
+	holds := map[[2]string]string{}   // the package of the part in a package's field or parameter
+	for _, dir := range daemonDirs() {
 		pkg := path.Base(dir)
 		files[pkg] = parseDir(t, fset, dir)
 		for _, f := range files[pkg] {
+			if path.Base(fset.Position(f.Pos()).Filename) == "open.go" { // a folder's Parts are there to be reached
+				continue
+			}
 			declared(f, f, func(name, typ string) {
 				if parts[typ] {
 					holds[[2]string{pkg, name}], _, _ = strings.Cut(typ, ".")
@@ -120,7 +136,7 @@ func TestPartsAreNoPaths(t *testing.T) {
 		last := len(chain) - 2 // before the method
 		return last > 0 && holds[[2]string{holds[[2]string{pkg, chain[last-1]}], chain[last]}] != ""
 	}
-	if !detour("containers", "v.Ways.Ports.Of") {
+	if !detour("drivers", "v.Ways.Ports.Of") {
 		t.Fatal("a way to the ports through package attach passes")
 	}
 	for pkg, list := range files {
@@ -138,17 +154,20 @@ func TestPartsAreNoPaths(t *testing.T) {
 func TestPartsKeepTheirFields(t *testing.T) {
 	fset := token.NewFileSet()
 	parts := daemonParts(t, fset)
-	wrong, _ := parser.ParseFile(fset, "", `package p; import a "m/internal/node/allocator"; type T struct{ A *a.Loop }; func (t T) f() { t.A.Kept = nil }`, 0)
+	wrong, _ := parser.ParseFile(fset, "", `package p; import a "m/internal/node/addresses"; type T struct{ A *a.Allocator }; func (t T) f() { t.A.Kept = nil }`, 0)
 	if len(foreignWrites([]*ast.File{wrong}, parts)) != 1 {
 		t.Fatalf("an assignment to the allocator passes; the parts are %v", parts)
 	}
-	dirs, _ := filepath.Glob("node/*") // the pattern is valid
-	for _, dir := range append(dirs, "tool/migrate", "node") {
-		if dir == "node" { // it assembles the path of frames before any loop runs, so that a frame needs no lock
-			delete(parts, "datapath.Dataplane")
-			delete(parts, "paths.SessionLoop")
-		}
+	for _, folder := range folders {
+		parts[folder+".Parts"] = true
+	}
+	// The path of frames is assembled before any loop runs, so that a frame needs no lock.
+	assembles := regexp.MustCompile(`/(dataplane|cluster)/\w*open\.go:.* ps\.(plane\.)?(Data|Sessions)\.`)
+	for _, dir := range daemonDirs() {
 		for _, to := range foreignWrites(parseDir(t, fset, dir), parts) {
+			if assembles.MatchString(fset.Position(to.Pos()).String() + " " + types.ExprString(to)) {
+				continue
+			}
 			t.Errorf("%s: %s belongs to another part; pass it when that is opened, or subscribe", fset.Position(to.Pos()), types.ExprString(to))
 		}
 	}
@@ -156,16 +175,19 @@ func TestPartsKeepTheirFields(t *testing.T) {
 
 func TestMiddleNamesNoEngine(t *testing.T) {
 	engine := regexp.MustCompile(`(?i).*(docker|podman|swarm|netavark).*`)
-	for dir := range strings.FieldsSeq("attach containers engines health inuse naming records resolver singles targets withdrawals") {
-		names, _ := filepath.Glob("node/" + dir + "/*.go") // the pattern is valid
+	exempt := regexp.MustCompile(`_test\.go$|names/listen\.go$`) // the server also answers at an engine's address
+	const middle = "attach/* inventory/* names/* addresses/inspect drivers/attach drivers/cutoff drivers/driver drivers/events " +
+		"drivers/import drivers/join drivers/list drivers/members drivers/verbs"
+	for files := range strings.FieldsSeq(middle) {
+		names, _ := filepath.Glob("node/" + files + ".go") // the pattern is valid
 		for _, name := range names {
 			text, err := os.ReadFile(name)
-			if line := engine.Find(text); err != nil || line != nil && !strings.HasSuffix(name, "_test.go") {
+			if line := engine.Find(text); err != nil || line != nil && !exempt.MatchString(name) {
 				t.Errorf("%s: %s: %v; an engine's peculiarity belongs in its part", name, line, err)
 			}
 		}
 		if len(names) == 0 {
-			t.Errorf("the package %s has no files", dir)
+			t.Errorf("%s matches no file", files)
 		}
 	}
 }

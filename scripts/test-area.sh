@@ -37,7 +37,7 @@ needsRoot() { [ "$(id -u)" -eq 0 ] || leftOut "$1 need root"; }
 
 # The race detector would make the tests of these packages ten times as slow, and find nothing: they start no goroutine.
 sequential='ipam|peer(/clients|/gossip|/wire)?|stack/(faults|filter|gateway|policy)|runtime/(encryption|networks|kubernetes(/netpolicy)?)'
-sequential+='|internal/(api|view/render|pcap/pcapfilter|pcap/pcapng|testing/sim(/report)?|util/spelling|tool/suggest|node/trace/diagnosis)'
+sequential+='|internal/(api|view/render|pcap/pcapfilter|pcap/pcapng|testing/sim(/report)?|util/spelling|tool/suggest|node/observe/trace/diagnosis)'
 sequential+='|internal|packaging|peer/session/gcm|runtime/(cni|netavark|netlink/nft)'
 sequential+='|internal/(api/wire|tool/check|view/console|util/diskfault|util/fileutil|node/config|util/textfile|tool/top|view/ui)'
 # The gate runs the race detector on the most concurrent packages, and race-rest on the others.

@@ -46,8 +46,9 @@ type Parts struct {
 
 func (n *node) openGuest(_ context.Context, p *part.Part) error {
 	parts := Parts{
-		Cfg: n.Cfg, Store: n.Store, Addresses: n.addresses.Allocator, Subnets: n.addresses.Subnets, Names: n.names.Server, Verbs: n.drivers.Verbs, Watcher: n.drivers.Watcher,
-		Endpoints: n.drivers.Endpoints, Mesh: n.cluster.Mesh, Exposure: n.access.Exposure, PodPolicies: n.policies.Pods,
+		Cfg: n.Cfg, Store: n.Store, Addresses: n.addresses.Allocator, Subnets: n.addresses.Subnets, Names: n.names.Server,
+		Verbs: n.drivers.Verbs, Watcher: n.drivers.Watcher, Endpoints: n.drivers.Endpoints, Mesh: n.cluster.Mesh,
+		Exposure: n.access.Exposure, PodPolicies: n.policies.Pods,
 	}
 	must := func(s part.Stage, do func(context.Context, Parts) error) {
 		p.Start(s, func(ctx context.Context, g *errgroup.Group) {

@@ -50,10 +50,12 @@ func newManyNode(tb testing.TB) *node {
 	data := &datapath.Dataplane{}
 	mesh := nodetest.Mesh()
 	n := &node{
-		Daemon:  d,
-		plane:   &dataplane.Parts{Data: data, Sessions: &dataplane.SessionLoop{DP: data}},
-		cluster: &cluster.Parts{Mesh: mesh, Secrets: &cluster.Secrets{}, Calls: calls.New(d.Identity, calls.Mesh{View: mesh.View.Load})},
-		wiring:  &wiring.Parts{Default: b.Kernel, Ports: b.Ports, Stack: hidden{}},
+		Daemon: d,
+		plane:  &dataplane.Parts{Data: data, Sessions: &dataplane.SessionLoop{DP: data}},
+		cluster: &cluster.Parts{
+			Memory: &cluster.Memory{}, Mesh: mesh, Secrets: &cluster.Secrets{}, Calls: calls.New(d.Identity, calls.Mesh{View: mesh.View.Load}),
+		},
+		wiring: &wiring.Parts{Default: b.Kernel, Ports: b.Ports, Stack: hidden{}},
 	}
 	if err := n.openContainers(tb.Context()); err != nil {
 		tb.Fatal(err)

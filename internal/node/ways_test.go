@@ -150,7 +150,7 @@ func (n *node) remains(t *testing.T) map[string]any {
 }
 
 // Every way in is tried with a failure at each of its steps. Nothing stays behind, what was there before stays, and no address is ever in
-// use without the policy's denial. Package expose has the rows for the host.
+// use without the policy's denial. Package access has the rows for the host.
 func TestWaysFailAtEveryStep(t *testing.T) {
 	for name, c := range map[string]struct {
 		before, in way

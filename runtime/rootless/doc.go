@@ -8,5 +8,5 @@
 //
 // Run and a Pool may be used concurrently. A Watch belongs to one goroutine.
 //
-// The child's work is in runtime/netlink.Inside and tun; internal/node/rootless connects them.
+// The child's work is in runtime/netlink.Inside and tun; internal/node/wiring/rootless connects them.
 package rootless

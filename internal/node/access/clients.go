@@ -25,9 +25,10 @@ import (
 // openClients loads the network's WireGuard clients.
 func (ps *Parts) openClients(_ context.Context, p *part.Part) error {
 	ps.Clients = clientloop.Open(clientloop.Host{
-		Private: ps.Identity.X25519Private(), Store: ps.Store, Mesh: ps.cluster.Mesh, Addresses: ps.addresses.Allocator, Networks: ps.addresses.Catalogue,
-		Endpoint: ps.cluster.HostAddresses.Likeliest, Subnets: ps.containerSubnets, HostsIn: ps.hostsIn,
-		Secrets: ps.cluster.Secrets.ForClients, Accepted: ps.plane.Sessions.Secrets, Log: ps.Log.With("part", "clients"),
+		Private: ps.Identity.X25519Private(), Store: ps.Store, Mesh: ps.cluster.Mesh, Addresses: ps.addresses.Allocator,
+		Networks: ps.addresses.Catalogue, Endpoint: ps.cluster.HostAddresses.Likeliest, Subnets: ps.containerSubnets,
+		HostsIn: ps.hostsIn, Secrets: ps.cluster.Secrets.ForClients, Accepted: ps.plane.Sessions.Secrets,
+		Log: ps.Log.With("part", "clients"),
 	})
 	p.Loop(part.Decide, "manage clients", ps.Clients.Run)
 	p.Loop(part.Decide, "follow the networks of clients", ps.Clients.FollowNetworks)
@@ -42,7 +43,7 @@ func (ps *Parts) openClients(_ context.Context, p *part.Part) error {
 
 // openGateway creates the gateway for the clients, and serves the commands on them.
 func (ps *Parts) openGateway(_ context.Context, p *part.Part) error {
-	wiring := clientloop.Wiring{
+	w := clientloop.Wiring{
 		Data: ps.plane.Data, MTU: func() int { return ps.Cfg.MTU }, Segment: ps.holdBridge, Enforce: ps.policies.Enforcer.Sync,
 		Contested: ps.addresses.Catalogue.Contested, Occupied: ps.addresses.Catalogue.Wake,
 		Exit: overlay.EgressConfig{DeniedPorts: []uint16{uint16(ps.Cfg.Port)}, Allow: func(_, network string, to netip.AddrPort) bool {
@@ -50,15 +51,17 @@ func (ps *Parts) openGateway(_ context.Context, p *part.Part) error {
 		}},
 	}
 	if ps.plane.Bridge != nil {
-		wiring.Bridge = ps.plane.Bridge
-		wiring.MTU = ps.plane.Bridge.MTU
-		wiring.Tap = tun.Config{Name: dataplane.ClientTap(ps.plane.Tap.Name()), MTU: config.MaxMTU, Backend: ps.plane.Tap.Backend(), LeaveDown: true}
+		w.Bridge = ps.plane.Bridge
+		w.MTU = ps.plane.Bridge.MTU
+		w.Tap = tun.Config{
+			Name: dataplane.ClientTap(ps.plane.Tap.Name()), MTU: config.MaxMTU, Backend: ps.plane.Tap.Backend(), LeaveDown: true,
+		}
 		ps.locals = netlink.Cached(ps.plane.Bridge.Locals)
 	}
 	if ps.addresses.Allocator != nil {
-		wiring.Take = ps.takeSeat
+		w.Take = ps.takeSeat
 	}
-	ps.Tunnels = clientloop.NewGateway(ps.Clients, ps.names.Server, wiring)
+	ps.Tunnels = clientloop.NewGateway(ps.Clients, ps.names.Server, w)
 	ps.addresses.Catalogue.AddOccupants(ps.Tunnels.Occupants)
 	manager := clientloop.NewManager(ps.Clients, ps.names.Server)
 	p.Operations = manager.Operations()
@@ -103,12 +106,14 @@ func (ps *Parts) PolicyClients() (out []policies.Client) {
 		for _, m := range ps.Clients.Memberships(s.ID) {
 			for _, p := range m.Addrs {
 				if !slices.Contains(c.Addrs, p) {
-					c.Addrs, c.Segments = append(c.Addrs, p), append(c.Segments, m.Segment)
+					c.Addrs = append(c.Addrs, p)
+					c.Segments = append(c.Segments, m.Segment)
 				}
 			}
 		}
 		if len(c.Addrs) == 0 { // it has not connected yet, but a policy may name it
-			c.Addrs, c.Segments = s.Addrs[:1], []uint16{networks.LastSegment + 1}
+			c.Addrs = s.Addrs[:1]
+			c.Segments = []uint16{networks.LastSegment + 1}
 		}
 		if domain := ps.Cfg.Names.Domain; domain != "" {
 			c.FullName = domain.Qualify(s.Name)

@@ -68,8 +68,8 @@ type Exposure struct {
 	restored bool
 }
 
-// OpenExposure takes over the result of Recall. It holds the segments of the host's interfaces, so that those outlive a restart.
-func OpenExposure(cfg ExposureConfig, saved Saved) *Exposure {
+// openExposure takes over the result of recall. It holds the segments of the host's interfaces, so that those outlive a restart.
+func openExposure(cfg ExposureConfig, saved Saved) *Exposure {
 	e := &Exposure{cfg: cfg, saved: saved, lock: semaphore.NewWeighted(1)}
 	e.view.Store(&View{})
 	all := saved.sorted()

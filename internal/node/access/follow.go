@@ -64,7 +64,7 @@ func (e *Exposure) syncAll(ctx context.Context, now time.Time) {
 		for _, m := range e.saved.sorted() {
 			_, missing := e.Network(m.network)
 			pausing := missing == nil && m.wanted() && now.Before(m.retry)
-			if pausing || m.isDefault() && m.joined { // package links repairs the bridge
+			if pausing || m.isDefault() && m.joined { // package wiring repairs the bridge
 				continue
 			}
 			name := cmp.Or(m.network, networks.Default)

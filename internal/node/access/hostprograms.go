@@ -147,7 +147,8 @@ func (pr *Programs) lookupName(_ context.Context, q api.NameRef) ([]netip.Addr, 
 			return all
 		}
 		_, by := pr.Directory().Find(ref)
-		if listed = ref.Addr.IsValid() || by == directory.ByID || by == directory.ByIDPrefix || strings.ContainsAny(q.Name, "/@"); !listed {
+		listed = ref.Addr.IsValid() || by == directory.ByID || by == directory.ByIDPrefix || strings.ContainsAny(q.Name, "/@")
+		if !listed {
 			return nil
 		}
 		return pr.Holders(ref)

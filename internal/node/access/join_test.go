@@ -102,7 +102,7 @@ func (r *rig) restart() {
 	c := &r.base
 	c.Records = inventory.OpenRecords(c.Store)
 	c.Sequence = &attach.Sequence{Roster: &policies.Roster{Records: c.Records, Names: c.Names}, Policy: r, Names: r}
-	r.Exposure = OpenExposure(*c, Recall(c.Store, r, c.Records, c.Log))
+	r.Exposure = openExposure(*c, recall(c.Store, r, c.Records, c.Log))
 }
 
 func (r *rig) recorded() (all []netip.Prefix) {

@@ -60,11 +60,13 @@ func (l *Locator) Holders(ref directory.Ref) (all []dns.Record) {
 	case ref.Addr.IsValid():
 		return []dns.Record{{Addr: ref.Addr}}
 	default:
-		if all = l.Names.Lookup(ref.Name); len(all) > 0 {
+		all = l.Names.Lookup(ref.Name)
+		if len(all) > 0 {
 			return all
 		}
 	}
-	d, known := l.Directory(), l.Catalogue.List()
+	d := l.Directory()
+	known := l.Catalogue.List()
 	found := d.Exact(ref)
 	if len(found) == 0 { // so that the user learns the right network
 		ref.Network = ""
@@ -115,10 +117,13 @@ func (l *Locator) Locate(word, network string, holders func(directory.Ref) []dns
 	var all []netip.Addr
 	for _, r := range records {
 		net := l.homeOf(r.Addr)
-		all, p.names, homes[cmp.Or(net.Name, networks.Default)] = append(all, r.Addr), append(p.names, r.Name), net
+		all = append(all, r.Addr)
+		p.names = append(p.names, r.Name)
+		homes[cmp.Or(net.Name, networks.Default)] = net
 	}
 	p.names = slices.Compact(p.names)
-	if p.Addrs = l.only(p.Network, all); len(p.Addrs) > 0 {
+	p.Addrs = l.only(p.Network, all)
+	if len(p.Addrs) > 0 {
 		return p, nil
 	}
 	names := slices.Sorted(maps.Keys(homes))
@@ -137,12 +142,14 @@ func (l *Locator) Locate(word, network string, holders func(directory.Ref) []dns
 		}
 		return slices.Compact(slices.Sorted(slices.Values(owners)))
 	}
-	if names = l.choose(names, ownersIn); len(names) > 1 {
+	names = l.choose(names, ownersIn)
+	if len(names) > 1 {
 		return p, fmt.Errorf("%s names different containers in the networks %s; choose one, as in %s.%s or with --network %[4]s",
 			word, strings.Join(names, " and "), ref.Name, names[0])
 	}
 	p.Network = homes[names[0]]
-	if p.Addrs = l.only(p.Network, all); len(p.Addrs) == 0 {
+	p.Addrs = l.only(p.Network, all)
+	if len(p.Addrs) == 0 {
 		return p, l.missing(ref, p.Network)
 	}
 	return p, nil

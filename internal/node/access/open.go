@@ -46,7 +46,7 @@ func Load(ctx context.Context, d *part.Daemon, plane *dataplane.Parts, c *cluste
 	a *addresses.Parts,
 ) (*Parts, error) {
 	ps := &Parts{Daemon: d, plane: plane, cluster: c, wiring: w, inventory: inv, addresses: a}
-	ps.saved = Recall(d.Store, w.Stack, inv.Records, d.Log)
+	ps.saved = recall(d.Store, w.Stack, inv.Records, d.Log)
 	return ps, d.Open(ctx, part.Always("load the clients", ps.openClients))
 }
 
@@ -68,11 +68,12 @@ func (ps *Parts) Watch() <-chan struct{} { return ps.Clients.Watch() }
 
 // openExposure opens the host's memberships of networks.
 func (ps *Parts) openExposure(_ context.Context, p *part.Part) error {
-	ps.Exposure = OpenExposure(ExposureConfig{
+	ps.Exposure = openExposure(ExposureConfig{
 		Addresses: ps.Cfg.Addresses, KeepSources: ps.Cfg.KeepSources,
 		OnDemand: ps.Cfg.Rootless, // with root, exposing opens the host's ports to containers, which is the administrator's decision
-		Store:    ps.Store, Records: ps.inventory.Records, Sequence: ps.attach.Sequence, Stack: ps.wiring.Stack, Allocator: ps.addresses.Allocator, Subnets: ps.addresses.Subnets,
-		Names: ps.names.Server, Catalogue: ps.addresses.Catalogue, PortsAt: ps.wiring.Ports.At, Log: ps.Log,
+		Store:    ps.Store, Records: ps.inventory.Records, Sequence: ps.attach.Sequence, Stack: ps.wiring.Stack,
+		Allocator: ps.addresses.Allocator, Subnets: ps.addresses.Subnets, Names: ps.names.Server, Catalogue: ps.addresses.Catalogue,
+		PortsAt: ps.wiring.Ports.At, Log: ps.Log,
 	}, ps.saved)
 	if ps.Cfg.SharesBridge {
 		return nil
@@ -86,7 +87,8 @@ func (ps *Parts) openExposure(_ context.Context, p *part.Part) error {
 
 func (ps *Parts) locator() *Locator {
 	return &Locator{
-		Addresses: ps.Cfg.Addresses, Host: ps.Exposure, Stack: ps.wiring.Stack, Names: ps.names.Server, Catalogue: ps.addresses.Catalogue, Directory: ps.addresses.Members.Directory,
+		Addresses: ps.Cfg.Addresses, Host: ps.Exposure, Stack: ps.wiring.Stack, Names: ps.names.Server,
+		Catalogue: ps.addresses.Catalogue, Directory: ps.addresses.Members.Directory,
 	}
 }
 
@@ -107,11 +109,12 @@ func (ps *Parts) openPrograms(_ context.Context, p *part.Part) error {
 
 // openServices opens the host's services and published ports.
 func (ps *Parts) openServices(_ context.Context, p *part.Part) error {
-	ps.services = NewServices(ServicesConfig{
+	ps.services = newServices(ServicesConfig{
 		Port: ps.Cfg.Port, Domain: ps.Cfg.Names.Domain,
 		MixFamilies: ps.Cfg.Rootless, // the kernel does not translate between them
-		Store:       ps.Store, Stack: ps.wiring.Stack, Host: ps.Exposure, Locator: ps.locator(), Names: ps.names.Server, Networks: ps.addresses.Catalogue.List,
-		AddressesOf: ps.attach.Targets.AddressesOf, TestPolicy: ps.policies.Judge.TestPolicy, Log: ps.Log,
+		Store:       ps.Store, Stack: ps.wiring.Stack, Host: ps.Exposure, Locator: ps.locator(), Names: ps.names.Server,
+		Networks: ps.addresses.Catalogue.List, AddressesOf: ps.attach.Targets.AddressesOf, TestPolicy: ps.policies.Judge.TestPolicy,
+		Log: ps.Log,
 	})
 	if ps.Cfg.SharesBridge {
 		return nil

@@ -7,7 +7,7 @@ import (
 	"weave.example/weave/internal/api"
 )
 
-// Operations returns the operations on the host's memberships. Package services has api.Expose and api.Hide, which may name ports.
+// Operations returns the operations on the host's memberships. Services has api.Expose and api.Hide, which may name ports.
 func (e *Exposure) Operations() []api.Handler {
 	return []api.Handler{api.Value(api.ListJoined, func() []api.Interface { return append([]api.Interface{}, e.View().Joined()...) })}
 }

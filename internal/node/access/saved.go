@@ -42,9 +42,9 @@ type Saved struct {
 	proxy   api.HostProxyRequest
 }
 
-// Recall loads the memberships, and lists their interfaces in the records. It must be called before the policy opens, because the
+// recall loads the memberships, and lists their interfaces in the records. It must be called before the policy opens, because the
 // interfaces of the previous run still carry traffic.
-func Recall(st *store.Store, stack wiring.Stack, rs *inventory.Records, log *slog.Logger) Saved {
+func recall(st *store.Store, stack wiring.Stack, rs *inventory.Records, log *slog.Logger) Saved {
 	s := Saved{members: map[string]*membership{"": {}}}
 	if p, ok := load[savedProxy](st, keyProxy, log); ok {
 		s.proxy = api.HostProxyRequest{At: p.At, Network: p.Network, Outside: p.Outside, Public: p.Public}

@@ -17,7 +17,7 @@ import (
 
 // recalled describes the memberships in a store that have an address.
 func recalled(st *store.Store, log *slog.Logger) (text string) {
-	s := Recall(st, &rig{}, inventory.OpenRecords(st), log)
+	s := recall(st, &rig{}, inventory.OpenRecords(st), log)
 	for _, m := range s.sorted() {
 		if len(m.Places) > 0 {
 			text += fmt.Sprintf("%s=%.8s segment=%d exposed=%v %v shown=%v", m.network, m.NetworkID, m.Segment, m.exposed(), m.held(), m.shown)
@@ -89,7 +89,7 @@ func TestSavedJSON(t *testing.T) {
 		must(t, st.Put(membershipPrefix+network, []byte(text)))
 	}
 	must(t, st.Put(keyProxy, []byte(`{"At":"127.0.0.1:1080","Network":"shop","Outside":true,"Public":true}`)))
-	s := Recall(st, &rig{}, inventory.OpenRecords(st), slog.New(slog.DiscardHandler))
+	s := recall(st, &rig{}, inventory.OpenRecords(st), slog.New(slog.DiscardHandler))
 	for network, want := range saved {
 		if got := s.recordOf(network).Value; string(got) != want {
 			t.Errorf("got %s, want %s", got, want)

@@ -61,7 +61,7 @@ func TestLifeOfAPublishedPort(t *testing.T) {
 	defer st.Close()
 	host := &fakeHost{refused: 54}
 	cfg := ServicesConfig{Store: st, Stack: host, Host: host, Log: slog.New(slog.DiscardHandler)}
-	s := NewServices(cfg)
+	s := newServices(cfg)
 	publish := func(port string) error {
 		_, err := s.expose(t.Context(), api.ExposeRequest{Import: []string{port + ":127.0.0.1:5353/udp"}})
 		return err
@@ -77,7 +77,7 @@ func TestLifeOfAPublishedPort(t *testing.T) {
 	expect("publish another", publish("54"), "refused "+first)
 
 	host.forwarded = nil
-	s = NewServices(cfg)
+	s = newServices(cfg)
 	err = s.Restore(t.Context())
 	s.Resume()
 	expect("restart", err, "<nil> "+first)

@@ -8,7 +8,7 @@ import (
 
 func TestServiceWithoutItsNetworkIsOneProblem(t *testing.T) {
 	waiting := Member{Network: "wiki", Problem: "this host waits"}
-	s := NewServices(ServicesConfig{Host: &fakeHost{view: View{Separate: []Member{waiting}}}})
+	s := newServices(ServicesConfig{Host: &fakeHost{view: View{Separate: []Member{waiting}}}})
 	targets := []api.ServiceTarget{{At: "80", Proto: "tcp", Target: "db:80", State: stateDown, Network: "wiki"}}
 	s.explain(t.Context(), targets)
 	s.shown.Store(&targets)

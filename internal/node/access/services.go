@@ -84,8 +84,8 @@ type namedAddress struct {
 	addr netip.Addr
 }
 
-// NewServices returns Services without any. Restore loads the saved ones.
-func NewServices(cfg ServicesConfig) *Services {
+// newServices returns Services without any. Restore loads the saved ones.
+func newServices(cfg ServicesConfig) *Services {
 	return &Services{cfg: &cfg, kick: make(chan struct{}, 1), health: newHealth(&cfg)}
 }
 

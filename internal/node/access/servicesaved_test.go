@@ -38,7 +38,7 @@ func savedWith(t *testing.T, state savedServices) ServicesConfig {
 	}
 	t.Cleanup(func() { st.Close() })
 	cfg := ServicesConfig{Store: st, Host: &fakeHost{}, Log: slog.New(slog.DiscardHandler)}
-	s := NewServices(cfg)
+	s := newServices(cfg)
 	s.saved = state
 	if err := s.save(); err != nil {
 		t.Fatal(err)
@@ -49,7 +49,7 @@ func savedWith(t *testing.T, state savedServices) ServicesConfig {
 // restored returns the services after a restart, each with its targets and ProxyProtocol, and the ports to resume.
 func restored(t *testing.T, cfg ServicesConfig) (text string) {
 	t.Helper()
-	s := NewServices(cfg)
+	s := newServices(cfg)
 	if err := s.Restore(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -58,8 +58,8 @@ type catalogueReply struct {
 	creates bool
 }
 
-// OpenCatalogue loads the saved networks and returns the Catalogue. It takes the host's identity from the mesh, and only the ranges from cfg.
-func OpenCatalogue(cfg networks.Config, st *store.Store, m *cluster.Mesh, frames Frames, log *slog.Logger) *Catalogue {
+// openCatalogue loads the saved networks and returns the Catalogue. It takes the host's identity from the mesh, and only the ranges from cfg.
+func openCatalogue(cfg networks.Config, st *store.Store, m *cluster.Mesh, frames Frames, log *slog.Logger) *Catalogue {
 	self := m.View.Load().Self
 	cfg.Name, cfg.Nickname, cfg.Incarnation, cfg.Rand = self.Name, self.Nickname, self.Incarnation, cluster.NewRand()
 	l := &Catalogue{

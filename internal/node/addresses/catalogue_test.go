@@ -42,7 +42,7 @@ func newHost(t *testing.T, self int, dir string, occupants ...func() []networks.
 		}
 	}
 	m.View.Store(v)
-	l := OpenCatalogue(networks.Config{Range: netip.MustParsePrefix("10.32.0.0/12")}, st, m, noFrames{}, slog.New(slog.DiscardHandler))
+	l := openCatalogue(networks.Config{Range: netip.MustParsePrefix("10.32.0.0/12")}, st, m, noFrames{}, slog.New(slog.DiscardHandler))
 	for _, list := range occupants {
 		l.AddOccupants(list)
 	}

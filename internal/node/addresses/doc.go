@@ -1,7 +1,13 @@
-// Package allocator allocates addresses on this host.
+// Package addresses knows the networks, and allocates their addresses. It knows a holder only by its owner ID.
 //
-// Allocator owns the ipam.Core, which divides the range with the other hosts. Concurrent requests share one write to the state file, and no
-// caller gets an address before that write.
+//   - Allocator owns the ipam.Core, which divides the range with the other hosts. Concurrent requests share one write to the state file,
+//     and no caller gets an address before that write.
+//   - Catalogue owns the networks.Core, which replicates the networks.
+//   - Subnets allocates the addresses of networks' subnets, each to one holder across all hosts.
+//   - Inspector keeps the allocator from giving out an address that is on one of this host's interfaces.
+//   - Package members knows who has which address on all hosts.
+//
+// All methods but Run and the subscriptions are safe for concurrent use. Catalogue.List and Get never block.
 //
 // # How an address is found
 //
@@ -20,12 +26,33 @@
 // they use, fetch the other ring, and adopt it in one write. Package ipam has the rules and the reasons.
 //
 // The state file may be older than the interfaces, for example after a restore. An address that is found on an interface without a record
-// is held for the interface's port until it disappears, or until its container is attached again: see KeepFound and Inherit.
+// is held for the interface's port until it disappears, or until its container is attached again: see KeepFound and Inherit. Other programs
+// may add addresses too. So the Inspector claims the addresses of all ports at the start, and compares the kernel's addresses with the
+// records before each allocation.
 //
 // An address is on no interface for a while after it is taken. Callers that will use one therefore take it through Obtain. Whoever takes
 // addresses out of use calls Flush before listing the interfaces.
 //
 // On a node of a Kubernetes cluster, the allocator skips all addresses that the cluster lists for pods: see AvoidPods.
 //
-// The package does not know what an address is for. It knows a holder only by its owner ID.
+// # Networks
+//
+// A new network is saved before it is announced. If it cannot be saved, it is removed again. The host's local subnets come from several
+// sources, see SetLocals. AnnounceRoutes is one of them. The host's occupants also have several sources, see AddOccupants. Occupy admits a
+// new one. The drivers create the networks in their engines, and use Watch.
+//
+// # Addresses in networks
+//
+//   - A ticket is an address of the allocator's range that stands for an address of a subnet outside that range. Its owner is the only
+//     judge of that address: see package ipam.
+//   - A holder is the owner ID under which the allocator records such an address. It is random, because an engine may request addresses
+//     before it names the container.
+//   - A pin lasts from before the allocator is asked until a port has the address.
+//
+// A release names only the address, and may come late or twice. An address is therefore freed only if no port has it and it is not pinned.
+// Revoke overrides the pin of an offer, so that Accept asks for that address anew.
+// Releases are lost while no daemon runs, so the next daemon calls FreeUnused.
+//
+// A host acquires tickets before it needs them, so that it can start containers alone: see Stock. A container that starts again claims its
+// earlier address like any free one: see TakeAgain.
 package addresses

@@ -71,7 +71,9 @@ func (ps *Parts) openAddresses(_ context.Context, p *part.Part) error {
 	ps.Allocator = OpenAllocator(ps.Cfg.Addresses, self, ps.Store, ps.cluster.Mesh, ps.Log.With("part", "ipam"))
 	ps.Allocator.OnChoose(func(last map[netip.Addr]bool) { maps.Copy(last, ps.inventory.Records.Kept()) })
 	p.Loop(part.Decide, "allocate addresses", ps.Allocator.Run)
-	p.Operations, p.Describe, p.Metrics = ps.Allocator.Operations(), ps.Allocator.Describe, []prometheus.Collector{Metrics{Loop: ps.Allocator}}
+	p.Operations = ps.Allocator.Operations()
+	p.Describe = ps.Allocator.Describe
+	p.Metrics = []prometheus.Collector{Metrics{Loop: ps.Allocator}}
 	if !ps.newRange { // a join changes the range on purpose
 		p.Warnings = func(context.Context) []string { return ps.Allocator.Warnings }
 	}
@@ -99,7 +101,7 @@ func (ps *Parts) Hosts() map[peer.Name]string {
 // openCatalogue opens the catalogue of networks, which all hosts share, and the table of their members.
 func (ps *Parts) openCatalogue(_ context.Context, p *part.Part) error {
 	cfg := networks.Config{Range: ps.Cfg.Addresses.Range, Shared: ps.Cfg.Addresses.DefaultSubnet}
-	ps.Catalogue = OpenCatalogue(cfg, ps.Store, ps.cluster.Mesh, ps.plane.Sessions, ps.Log.With("part", "networks"))
+	ps.Catalogue = openCatalogue(cfg, ps.Store, ps.cluster.Mesh, ps.plane.Sessions, ps.Log.With("part", "networks"))
 	ps.Networks = &ports.Networks{Catalogue: ps.Catalogue, Ports: ps.wiring.Ports, Check: ps.checkBypass}
 	ps.Catalogue.AddOccupants(ps.Networks.Occupants)
 	ps.Catalogue.AddOccupants(ps.hostOccupants)
@@ -143,7 +145,8 @@ func (ps *Parts) hostOccupants() (all []networks.Occupant) {
 // openSubnets opens the allocation of addresses in networks.
 func (ps *Parts) openSubnets(_ context.Context, p *part.Part) error {
 	ps.Subnets = &Subnets{
-		Range: ps.Cfg.Addresses.Range, Addresses: ps.Allocator, Refresh: ps.Allocator.Refresh, Endpoints: ps.addressUsers, Log: ps.Log.With("part", "networks"),
+		Range: ps.Cfg.Addresses.Range, Addresses: ps.Allocator, Refresh: ps.Allocator.Refresh, Endpoints: ps.addressUsers,
+		Log:      ps.Log.With("part", "networks"),
 		Reserved: func(a netip.Addr) bool { return ps.seats.Seated(a) || ps.Catalogue.List().Reserves(a) },
 		Gateway:  func(a netip.Addr) bool { return ps.Catalogue.List().IsGateway(a) },
 		Kept:     ps.inventory.Records.Kept,
@@ -159,7 +162,8 @@ func (ps *Parts) openSubnets(_ context.Context, p *part.Part) error {
 // addressUsers returns the ports that use addresses of engines' networks, and one that stands for the clients and the host there.
 func (ps *Parts) addressUsers() []ports.Port {
 	var seats ports.Port
-	seats.Endpoint.Addresses = append(ps.inventory.Records.HostAddresses(func(i inventory.HostInterface) bool { return i.Segment != 0 }), ps.seats.Taken()...)
+	host := ps.inventory.Records.HostAddresses(func(i inventory.HostInterface) bool { return i.Segment != 0 })
+	seats.Endpoint.Addresses = append(host, ps.seats.Taken()...)
 	return append(ps.wiring.Ports.Endpoints(), seats)
 }
 

@@ -56,7 +56,7 @@ const (
 	ephemeral
 )
 
-// A host implements Addresses as package allocator does.
+// A host implements Addresses as the Allocator does.
 type host struct {
 	w          *world
 	name       peer.Name

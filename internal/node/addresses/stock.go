@@ -101,7 +101,8 @@ func lowOf(net networks.Network) (list []netip.Prefix) {
 		left := min(lowStock, 1<<min(part.Addr().BitLen()-part.Bits(), 16)/2)
 		for a := part.Addr(); left > 0 && part.Contains(a); a = a.Next() {
 			if !slices.Contains(reserved, a) && a != s.Gateway && a != s.Prefix.Masked().Addr() {
-				list, left = append(list, netip.PrefixFrom(a, s.Prefix.Bits())), left-1
+				list = append(list, netip.PrefixFrom(a, s.Prefix.Bits()))
+				left--
 			}
 		}
 	}
@@ -156,7 +157,8 @@ func (s *Subnets) restock(ctx context.Context, all networks.List) error {
 		return nil
 	}
 	if s.stock.stocked == nil {
-		s.stock.stocked, s.stock.asked = map[netip.Prefix]bool{}, map[netip.Addr]bool{}
+		s.stock.stocked = map[netip.Prefix]bool{}
+		s.stock.asked = map[netip.Addr]bool{}
 	}
 	if err := briefly(ctx, s.Addresses.Prime); err != nil {
 		return err
@@ -175,7 +177,8 @@ func (s *Subnets) restock(ctx context.Context, all networks.List) error {
 		if acquired && !slices.Contains(got, p.Masked()) {
 			got = append(got, p.Masked())
 		}
-		if errs = append(errs, err); err != nil && !errors.Is(err, errOwnerAway) { // the others would wait as long
+		errs = append(errs, err)
+		if err != nil && !errors.Is(err, errOwnerAway) { // the others would wait as long
 			break
 		}
 	}

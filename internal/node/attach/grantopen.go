@@ -12,13 +12,14 @@ import (
 // openGrants lets containers use the addresses in their labels, and keeps those from being allocated.
 func (ps *Parts) openGrants(_ context.Context, p *part.Part) error {
 	cfg := GrantsConfig{
-		Store: ps.Store, Records: ps.inventory.Records, Ports: ps.wiring.Ports, Table: ps.addresses.Members, Calls: ps.cluster.Calls, View: ps.cluster.Mesh.View.Load, Zones: ps.zones,
-		Members: ps.policies.Roster.Members, Allow: ps.Sequence.Allow, V6: ps.Cfg.Addresses.V6, Log: ps.Log.With("part", "grants"),
+		Store: ps.Store, Records: ps.inventory.Records, Ports: ps.wiring.Ports, Table: ps.addresses.Members, Calls: ps.cluster.Calls,
+		View: ps.cluster.Mesh.View.Load, Zones: ps.zones, Members: ps.policies.Roster.Members, Allow: ps.Sequence.Allow,
+		V6: ps.Cfg.Addresses.V6, Log: ps.Log.With("part", "grants"),
 	}
 	if ps.addresses.Allocator != nil {
 		cfg.Allocator = ps.addresses.Allocator
 	}
-	ps.granter = OpenGranter(cfg)
+	ps.granter = openGranter(cfg)
 	ps.Sequence.UseGrants(ps.granter)
 	if ps.addresses.Allocator != nil {
 		ps.addresses.Allocator.OnClaim(ps.granter.Refusal)

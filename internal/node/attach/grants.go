@@ -65,8 +65,8 @@ type Granter struct {
 	guests map[string][]label // see labels
 }
 
-// OpenGranter restores the other hosts' reservations.
-func OpenGranter(cfg GrantsConfig) *Granter {
+// openGranter restores the other hosts' reservations.
+func openGranter(cfg GrantsConfig) *Granter {
 	k := &Granter{GrantsConfig: cfg, wake: make(chan struct{}, 1)}
 	if text, saved := k.Store.Get(keyGiven); saved && json.Unmarshal(text, &k.given.members) != nil {
 		k.given.members = nil

@@ -57,22 +57,30 @@ func Open(ctx context.Context, d *part.Daemon, plane *dataplane.Parts, c *cluste
 // openAttach opens the ways onto networks and off them.
 func (ps *Parts) openAttach(context.Context, *part.Part) error {
 	deps := Deps{
-		Cfg: ps.Cfg, Records: ps.inventory.Records, Ports: ps.wiring.Ports, Networks: ps.addresses.Networks, Bridge: ps.plane.Bridge, Addresses: ps.addresses.Allocator, Subnets: ps.addresses.Subnets,
-		Names: ps.names.Server, Naming: ps.names.Registrar, Log: ps.Log,
+		Cfg: ps.Cfg, Records: ps.inventory.Records, Ports: ps.wiring.Ports, Networks: ps.addresses.Networks, Bridge: ps.plane.Bridge,
+		Addresses: ps.addresses.Allocator, Subnets: ps.addresses.Subnets, Names: ps.names.Server, Naming: ps.names.Registrar,
+		Log: ps.Log,
 	}
-	ps.Sequence = &Sequence{Claims: ps.names.Claims, Allocator: ps.addresses.Allocator, Segments: ps.addresses.Catalogue, Roster: ps.policies.Roster, Policy: ps.policies.Enforcer, Names: ps.names.Registrar}
-	ps.Ways = NewWays(deps, ps.Sequence)
-	ps.Releaser = OpenReleaser(deps)
+	ps.Sequence = &Sequence{
+		Claims: ps.names.Claims, Allocator: ps.addresses.Allocator, Segments: ps.addresses.Catalogue, Roster: ps.policies.Roster,
+		Policy: ps.policies.Enforcer, Names: ps.names.Registrar,
+	}
+	ps.Ways = newWays(deps, ps.Sequence)
+	ps.Releaser = openReleaser(deps)
 	ps.Targets = &Finder{
-		Self: ps.Name.String(), Engines: ps.inventory.Engines, Records: ps.inventory.Records, Ports: ps.wiring.Ports, Names: ps.names.Server, Directory: ps.addresses.Members.Directory,
-		Alive: ps.names.Registrar.Alive, OwnerOf: ps.Releaser.OwnerOf,
+		Self: ps.Name.String(), Engines: ps.inventory.Engines, Records: ps.inventory.Records, Ports: ps.wiring.Ports,
+		Names: ps.names.Server, Directory: ps.addresses.Members.Directory, Alive: ps.names.Registrar.Alive,
+		OwnerOf: ps.Releaser.OwnerOf,
 	}
 	return nil
 }
 
 // openInUse keeps the addresses on this host's interfaces from being allocated.
 func (ps *Parts) openInUse(_ context.Context, p *part.Part) error {
-	inspector := &addresses.Inspector{Cfg: ps.Cfg, Records: ps.inventory.Records, Ports: ps.wiring.Ports, Bridge: ps.plane.Bridge, Addresses: ps.addresses.Allocator, Subnets: ps.addresses.Subnets, Log: ps.Log}
+	inspector := &addresses.Inspector{
+		Cfg: ps.Cfg, Records: ps.inventory.Records, Ports: ps.wiring.Ports, Bridge: ps.plane.Bridge, Addresses: ps.addresses.Allocator,
+		Subnets: ps.addresses.Subnets, Log: ps.Log,
+	}
 	ps.addresses.Allocator.OnRefresh(inspector.Inspect)
 	ps.addresses.Allocator.OnTaken(func(ctx context.Context) bool {
 		found, err := ps.Releaser.Reap(ctx, "")
@@ -90,9 +98,10 @@ func (ps *Parts) openInUse(_ context.Context, p *part.Part) error {
 
 // openWithdrawals loads the interfaces that weave has taken from running containers.
 func (ps *Parts) openWithdrawals(_ context.Context, p *part.Part) error {
-	ps.Withdrawals = OpenWithdrawals(WithdrawalsConfig{
-		Cfg: ps.Cfg, Store: ps.Store, Records: ps.inventory.Records, Ports: ps.wiring.Ports, Networks: ps.addresses.Networks, Engines: ps.inventory.Engines, Addresses: ps.addresses.Allocator,
-		Subnets: ps.addresses.Subnets, Names: ps.names.Server, Ways: ps.Ways, Releaser: ps.Releaser, Directory: ps.addresses.Members.Directory, Log: ps.Log,
+	ps.Withdrawals = openWithdrawals(WithdrawalsConfig{
+		Cfg: ps.Cfg, Store: ps.Store, Records: ps.inventory.Records, Ports: ps.wiring.Ports, Networks: ps.addresses.Networks,
+		Engines: ps.inventory.Engines, Addresses: ps.addresses.Allocator, Subnets: ps.addresses.Subnets, Names: ps.names.Server,
+		Ways: ps.Ways, Releaser: ps.Releaser, Directory: ps.addresses.Members.Directory, Log: ps.Log,
 	})
 	p.Reset = func(ctx context.Context) error {
 		ps.Withdrawals.NoteReset(ctx)
@@ -109,7 +118,10 @@ func (ps *Parts) openWithdrawals(_ context.Context, p *part.Part) error {
 
 // openMTU opens the adjustment of the MTU to the paths.
 func (ps *Parts) openMTU(_ context.Context, p *part.Part) error {
-	mtu := wiring.MTU{Bridge: ps.plane.Bridge, Resize: ps.names.Registrar.Resize, Mesh: ps.cluster.Mesh, Sessions: ps.plane.Sessions, Expected: ps.addresses.Allocator.HasSpace, Store: ps.Store, Log: ps.Log}
+	mtu := wiring.MTU{
+		Bridge: ps.plane.Bridge, Resize: ps.names.Registrar.Resize, Mesh: ps.cluster.Mesh, Sessions: ps.plane.Sessions,
+		Expected: ps.addresses.Allocator.HasSpace, Store: ps.Store, Log: ps.Log,
+	}
 	p.Loop(part.TakeInterfaces, "adjust the MTU", mtu.Run)
 	return nil
 }

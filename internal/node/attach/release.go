@@ -21,8 +21,8 @@ type Releaser struct {
 	onRelease []func(endpoint string)
 }
 
-// OpenReleaser returns a Releaser, and deletes the records that nothing needs any more.
-func OpenReleaser(parts Deps) *Releaser {
+// openReleaser returns a Releaser, and deletes the records that nothing needs any more.
+func openReleaser(parts Deps) *Releaser {
 	rl := &Releaser{Deps: parts}
 	for _, id := range rl.Records.IDs() {
 		rl.forgetUnowned(id)

@@ -46,7 +46,7 @@ func TestNumberOfANamespaceUsedAgain(t *testing.T) {
 			if !c.present {
 				clear(b.Kernel.Interfaces)
 			}
-			owner, err := OpenReleaser(Deps{Records: b.Records, Ports: all}).OwnerOf(t.Context(), space, space.OwnerID())
+			owner, err := openReleaser(Deps{Records: b.Records, Ports: all}).OwnerOf(t.Context(), space, space.OwnerID())
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -18,9 +18,9 @@ func TestFollowNetworks(t *testing.T) {
 		address := netip.MustParsePrefix("10.9.2.5/24")
 		b := nodetest.NewBase(t, networks.Network{ID: "older", Name: "mail", Segment: 7}, networks.Network{ID: "younger", Name: "home", Segment: 8})
 		parts := Deps{Records: b.Records, Ports: b.Ports, Networks: b.Networks, Log: nodetest.Quiet}
-		l := OpenWithdrawals(WithdrawalsConfig{
-			Store: b.Store, Records: b.Records, Ports: b.Ports, Networks: b.Networks, Ways: NewWays(parts, nil),
-			Releaser: OpenReleaser(parts), Log: nodetest.Quiet,
+		l := openWithdrawals(WithdrawalsConfig{
+			Store: b.Store, Records: b.Records, Ports: b.Ports, Networks: b.Networks, Ways: newWays(parts, nil),
+			Releaser: openReleaser(parts), Log: nodetest.Quiet,
 		})
 		c := nodetest.Container(42, "web")
 		b.Records.Put(c.ID, inventory.Record{Name: c.Name, Fixed: []uint16{7}})

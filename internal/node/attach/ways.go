@@ -46,8 +46,8 @@ type Ways struct {
 	onAttach []func(t runtime.Target, segment uint16)
 }
 
-// NewWays returns the ways that take a sequence.
-func NewWays(parts Deps, s *Sequence) *Ways {
+// newWays returns the ways that take a sequence.
+func newWays(parts Deps, s *Sequence) *Ways {
 	return &Ways{Deps: parts, Sequence: s, wiring: semaphore.NewWeighted(math.MaxInt64)}
 }
 

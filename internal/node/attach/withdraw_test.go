@@ -40,9 +40,9 @@ func TestWithdrawDuringAttach(t *testing.T) {
 				roster := &policies.Roster{Records: b.Records, Ports: b.Ports, Residents: inventory.OpenResidents(b.Ports, t.TempDir(), nodetest.Quiet)}
 				roster.StateOf = func(string) string { return "unchecked" }
 				var steps slowSteps
-				ways := NewWays(parts, &Sequence{Roster: roster, Policy: &steps, Names: &steps})
-				l := OpenWithdrawals(WithdrawalsConfig{
-					Store: b.Store, Records: b.Records, Ports: b.Ports, Networks: b.Networks, Ways: ways, Releaser: OpenReleaser(parts),
+				ways := newWays(parts, &Sequence{Roster: roster, Policy: &steps, Names: &steps})
+				l := openWithdrawals(WithdrawalsConfig{
+					Store: b.Store, Records: b.Records, Ports: b.Ports, Networks: b.Networks, Ways: ways, Releaser: openReleaser(parts),
 					Log: nodetest.Quiet,
 				})
 				space := nodetest.Namespace(42)

@@ -45,8 +45,8 @@ type Withdrawals struct {
 	portsChanged chan struct{}
 }
 
-// OpenWithdrawals loads the withdrawals, with those of the last reset.
-func OpenWithdrawals(cfg WithdrawalsConfig) *Withdrawals {
+// openWithdrawals loads the withdrawals, with those of the last reset.
+func openWithdrawals(cfg WithdrawalsConfig) *Withdrawals {
 	l := &Withdrawals{WithdrawalsConfig: cfg, portsChanged: make(chan struct{}, 1)}
 	l.load()
 	l.readResetNote()

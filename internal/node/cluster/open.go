@@ -56,9 +56,9 @@ func (ps *Parts) openControl(ctx context.Context, p *part.Part) error {
 		return err
 	}
 	ps.Mesh = &Mesh{
-		Mesh: peer.NewMesh(ps.meshConfig()), Transport: ps.Transport, Store: ps.Store, Sessions: ps.plane.Sessions, Cluster: ps.Cfg.KeepPasswords,
-		Log: ps.Log.With("part", "mesh"), In: make(chan peer.Input, 256), Events: make(chan control.Event, 256), Refused: RefusedLog{},
-		Entry: ps.later.Entry,
+		Mesh: peer.NewMesh(ps.meshConfig()), Transport: ps.Transport, Store: ps.Store, Sessions: ps.plane.Sessions,
+		Cluster: ps.Cfg.KeepPasswords, Log: ps.Log.With("part", "mesh"), In: make(chan peer.Input, 256),
+		Events: make(chan control.Event, 256), Refused: RefusedLog{}, Entry: ps.later.Entry,
 	}
 	if ps.later.Newcomer {
 		ps.Door = ps.Mesh.CloseDoor(ps.later.Checked != nil, ps.later.HasPast)
@@ -85,7 +85,8 @@ func (ps *Parts) openControl(ctx context.Context, p *part.Part) error {
 	p.Loop(part.Decide, "give an open network a password", ps.Secrets.CloseNetwork)
 	p.Loop(part.Decide, "pair with targets", ps.Secrets.Pair)
 	p.Loop(part.Decide, "watch the host's addresses", func(ctx context.Context) error { return ps.Mesh.WatchAddresses(ctx, ps.HostAddresses) })
-	p.Operations, p.Describe = ps.Secrets.Operations(), ps.describeMesh
+	p.Operations = ps.Secrets.Operations()
+	p.Describe = ps.describeMesh
 	p.Warnings = func(ctx context.Context) []string {
 		return ps.Mesh.AfterEntry(ctx, func() []string { return ps.Secrets.LaunchWarnings(ctx) })
 	}

@@ -29,7 +29,9 @@ func (ps *Parts) describeMesh(_ context.Context, d *api.Description) {
 		d.AddProblems(api.ProblemProcessor, dataplane.TextShort)
 	}
 	d.AddProblems(api.ProblemPassword, ps.Secrets.Warnings()...)
-	d.Reachable, d.Links, d.Router.TrustedSubnets = len(v.Peers), ps.describeLinks(v, nicks), api.Texts(ps.Cfg.TrustedSubnets)
+	d.Reachable = len(v.Peers)
+	d.Links = ps.describeLinks(v, nicks)
+	d.Router.TrustedSubnets = api.Texts(ps.Cfg.TrustedSubnets)
 	d.Router.Mesh = api.Mesh{
 		Protocol: "weave", ProtocolMinVersion: peer.MinProtocol, ProtocolMaxVersion: peer.MaxProtocol,
 		Encryption: ps.plane.Sessions.Sealed(), Cipher: ps.Cfg.Cipher, PeerDiscovery: !ps.Cfg.NoDiscovery,
@@ -66,7 +68,10 @@ func (ps *Parts) describeConnections(m *api.Mesh, v *peer.View, nicks map[peer.N
 	carried := ps.Mesh.Carried()
 	for _, name := range slices.SortedFunc(maps.Keys(carried), peer.Name.Compare) {
 		if carried[name] && v.Peer(name) == nil {
-			m.Paths = append(m.Paths, api.Path{Name: name.String(), NickName: ps.plane.Sessions.Fast.Carried.Nickname(name), Kind: api.PathKernel, Reason: dataplane.TextSilent})
+			m.Paths = append(m.Paths, api.Path{
+				Name: name.String(), NickName: ps.plane.Sessions.Fast.Carried.Nickname(name), Kind: api.PathKernel,
+				Reason: dataplane.TextSilent,
+			})
 		}
 	}
 }

@@ -98,7 +98,7 @@ type Config struct {
 	NoDiscovery    bool           // connect only to targets
 	ConnLimit      int            // connections made and accepted; 0: no limit
 	MTU            int            // of the containers' interfaces, bytes; 0: DefaultMTU
-	AutoMTU        bool           // use the largest MTU that all paths carry; see internal/node/links
+	AutoMTU        bool           // use the largest MTU that all paths carry; see internal/node/wiring
 	NoFast         bool           // no kernel path: frames go through user space only
 	NoFlowCache    bool           // every frame crosses the bridge
 	ESPOffload     bool           // load the kernel's segmentation offload for IPsec
@@ -129,7 +129,7 @@ type Config struct {
 	AllowSpoof bool // containers of engines may send from MAC and IP addresses that are not theirs
 
 	AllowUnenforcedPolicy bool // traffic passes although the kernel refuses a policy
-	Rootless              bool // the daemon runs without root; see internal/node/rootless
+	Rootless              bool // the daemon runs without root; see internal/node/wiring/rootless
 	Egress                bool // containers may reach the outside through this process; only if Rootless
 	Paths                 Paths
 	Listeners             Listeners

@@ -1,5 +1,5 @@
-// Package paths keeps a session with each peer and chooses how frames reach it: by a UDP address, a relay, the control connection, or the
-// kernel path.
+// Package dataplane opens the switch, its sockets and the host's bridge. It keeps a session with each peer, and chooses how frames reach
+// it: by a UDP address, a relay, the control connection, or the kernel path.
 //
 //   - SessionLoop owns session.Machine. It performs handshakes, sends heartbeats, and publishes the table that package datapath reads.
 //   - Fastdp is the part of it that moves peers onto and off the kernel path, as peer.FastPaths decides.
@@ -41,8 +41,8 @@
 //
 // Among several links the path follows the session's choice, with a delay (fastLink). It moves by leaving the path and probing anew.
 //
-// Segments have their own VXLAN devices (package fastdp). A peer's set and its encryption are the same for all segments. A segment floods only
-// to the peers that have agreed on it (SessionLoop.Agree). Without such floods, the other end learns no address to send to.
+// Segments have their own VXLAN devices (package fastdp). A peer's set and its encryption are the same for all segments. A segment floods
+// only to the peers that have agreed on it (SessionLoop.Agree). Without such floods, the other end learns no address to send to.
 //
 // # Overload
 //

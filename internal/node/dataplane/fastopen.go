@@ -68,7 +68,8 @@ func (ps *Parts) openFast(_ context.Context, p *part.Part) error {
 	f.Kernel = kernel
 	ps.Data.Tunnel = kernel
 	if device != nil && !kernel.Reaches(device.Addr()) {
-		device, noDevice = nil, "WireGuard is not possible"
+		device = nil
+		noDevice = "WireGuard is not possible"
 	}
 	support := encryption.IPsecSupport{IPv4: NotToBeUsed("IPsec"), IPv6: NotToBeUsed("IPsec")}
 	if ps.Cfg.FastEncryption != config.EncryptWireGuard {
@@ -84,9 +85,11 @@ func (ps *Parts) openFast(_ context.Context, p *part.Part) error {
 	if !ps.Sessions.Sealed() {
 		f.AddWireGuard = ps.addWireGuard
 	}
+	own := peer.Config{Port: uint16(ps.Cfg.Port), PortFound: ps.Cfg.PortFound, NoDiscovery: ps.Cfg.NoDiscovery}
 	return f.Adopt(time.Now(), peer.FastAdopt{
-		Sealed: ps.Sessions.Sealed(), Secrets: peer.IDsOf(ps.past.Secrets), SameTargets: slices.Equal(ps.past.Targets, ps.past.LastTargets),
-		Scope: peer.FirstScope(peer.Config{Port: uint16(ps.Cfg.Port), PortFound: ps.Cfg.PortFound, NoDiscovery: ps.Cfg.NoDiscovery}, ps.past.Targets),
+		Sealed: ps.Sessions.Sealed(), Secrets: peer.IDsOf(ps.past.Secrets),
+		SameTargets: slices.Equal(ps.past.Targets, ps.past.LastTargets),
+		Scope:       peer.FirstScope(own, ps.past.Targets),
 	})
 }
 
@@ -125,7 +128,8 @@ func (ps *Parts) openWireGuard() (device *wireguard.Device, why string) {
 // addWireGuard implements dataplane.Fastdp.AddWireGuard.
 func (ps *Parts) addWireGuard() (device *wireguard.Device, why string) {
 	defer func() { ps.checkEncryption(config.EncryptWireGuard, why) }()
-	if device, why = ps.openWireGuard(); device == nil {
+	device, why = ps.openWireGuard()
+	if device == nil {
 		return nil, why
 	}
 	if err := ps.Sessions.Fast.Kernel.AddWireGuard(device); err != nil {

@@ -80,8 +80,8 @@ func (ps *Parts) openData(_ context.Context, p *part.Part) error {
 		return err
 	}
 	machine, err := session.New(session.Config{
-		Private: ps.Identity.X25519Private(), Rand: rand.Reader, Clock: clock, NoAES: !ps.Cfg.UsesAES(), StdAES: ps.Cfg.Cipher == config.CipherStdAES,
-		Limits: session.Limits{RekeyTimeoutMax: HandshakeTimeoutMax},
+		Private: ps.Identity.X25519Private(), Rand: rand.Reader, Clock: clock, NoAES: !ps.Cfg.UsesAES(),
+		StdAES: ps.Cfg.Cipher == config.CipherStdAES, Limits: session.Limits{RekeyTimeoutMax: HandshakeTimeoutMax},
 	})
 	if err != nil {
 		return err
@@ -89,8 +89,9 @@ func (ps *Parts) openData(_ context.Context, p *part.Part) error {
 	idle, _ := time.ParseDuration(os.Getenv("WEAVE_TEST_IDLE")) // lets tests see a busy peer become idle
 	ps.Sessions = &SessionLoop{
 		DP: ps.Data, Machine: machine, Self: machine.PublicKey(),
-		Out: datapath.NewOutput(ps.Data, ps.Data.Sockets[0], datapath.ReplyArena, datapath.NumberSessions), Log: ps.Log.With("part", "sessions"),
-		Wake: make(chan struct{}, 1), Book: NewPeerBook(), Idle: cmp.Or(idle, EngagedFor), Returning: ps.past.Returning,
+		Out: datapath.NewOutput(ps.Data, ps.Data.Sockets[0], datapath.ReplyArena, datapath.NumberSessions),
+		Log: ps.Log.With("part", "sessions"), Wake: make(chan struct{}, 1), Book: NewPeerBook(), Idle: cmp.Or(idle, EngagedFor),
+		Returning: ps.past.Returning,
 	}
 	ps.Sessions.Accept(ps.past.Secrets)
 	p.Loop(part.Carry, "maintain sessions", ps.Sessions.Run)
@@ -137,7 +138,8 @@ func (ps *Parts) listenUDP() error {
 			continue
 		}
 		group, err := link.ListenGroup(link.Config{
-			Network: network, Bind: bind, RecvBuffer: socketBuffer, SendBuffer: socketBuffer, Log: ps.Log.With("part", "link"), Pins: &ps.pins,
+			Network: network, Bind: bind, RecvBuffer: socketBuffer, SendBuffer: socketBuffer, Log: ps.Log.With("part", "link"),
+			Pins: &ps.pins,
 		}, ps.Cfg.Queues)
 		if errors.Is(err, link.ErrFamily) {
 			ps.Log.Info("the kernel lacks an address family; peers cannot use it", "network", network)

@@ -68,8 +68,8 @@ type Discovery struct {
 	left  map[peer.Name]time.Time // when each unreachable host was first missed
 }
 
-// OpenDiscovery opens the socket, so that containers can mount its directory. Their connections wait for Run, which also reports a failure.
-func OpenDiscovery(cfg DiscoveryConfig) *Discovery {
+// openDiscovery opens the socket, so that containers can mount its directory. Their connections wait for Run, which also reports a failure.
+func openDiscovery(cfg DiscoveryConfig) *Discovery {
 	p := &Discovery{DiscoveryConfig: cfg, changed: make(chan struct{}, 1)}
 	p.listener, _ = discovery.Listen(cfg.Dir)
 	return p

@@ -249,7 +249,7 @@ func BenchmarkList(b *testing.B) {
 	})
 	b.Run("request", func(b *testing.B) {
 		r.Dir = filepath.Join(b.TempDir(), "d")
-		p := OpenDiscovery(r.DiscoveryConfig)
+		p := openDiscovery(r.DiscoveryConfig)
 		var running sync.WaitGroup
 		b.Cleanup(running.Wait)
 		running.Go(func() { _ = p.Run(b.Context()) })

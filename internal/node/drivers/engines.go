@@ -23,9 +23,11 @@ import (
 // openDocker opens Docker's network drivers.
 func (ps *Parts) openDocker(_ context.Context, p *part.Part) error {
 	ps.Docker = docker.New(docker.Host{
-		Cfg: ps.Cfg, Store: ps.Store, Ports: ps.wiring.Ports, Bridge: ps.plane.Bridge, Addresses: ps.addresses.Allocator, Subnets: ps.addresses.Subnets, Names: ps.names.Server, Catalogue: ps.addresses.Catalogue,
-		Engines: ps.inventory.Engines, Records: ps.inventory.Records, Networks: ps.addresses.Networks, Ways: ps.attach.Ways, Releaser: ps.attach.Releaser, Withdrawals: ps.attach.Withdrawals,
-		Residents: ps.inventory.Residents, Contested: ps.names.Claims.Contested, NameServer: ps.names.Registrar.NameServer(), Log: ps.Log,
+		Cfg: ps.Cfg, Store: ps.Store, Ports: ps.wiring.Ports, Bridge: ps.plane.Bridge, Addresses: ps.addresses.Allocator,
+		Subnets: ps.addresses.Subnets, Names: ps.names.Server, Catalogue: ps.addresses.Catalogue, Engines: ps.inventory.Engines,
+		Records: ps.inventory.Records, Networks: ps.addresses.Networks, Ways: ps.attach.Ways, Releaser: ps.attach.Releaser,
+		Withdrawals: ps.attach.Withdrawals, Residents: ps.inventory.Residents, Contested: ps.names.Claims.Contested,
+		NameServer: ps.names.Registrar.NameServer(), Log: ps.Log,
 	})
 	ps.names.AddEngine(names.Engine{LocalNames: ps.Docker, Server: runtime.DockerResolver()})
 	p.Start(part.FollowEngines, ps.Docker.StartNetworks)
@@ -48,7 +50,9 @@ func (ps *Parts) openDocker(_ context.Context, p *part.Part) error {
 func (ps *Parts) openProxy(_ context.Context, p *part.Part) error {
 	proxy, err := ps.Docker.OpenProxy(ps.Watcher.Await)
 	p.Loop(part.FollowEngines, "serve the Docker proxy", proxy.Run)
-	p.Operations, p.Describe, p.Close = proxy.Operations(), proxy.Describe, proxy.Close
+	p.Operations = proxy.Operations()
+	p.Describe = proxy.Describe
+	p.Close = proxy.Close
 	if err != nil && ps.Continues() {
 		ps.Log.Warn("cannot open the Docker proxy; weave starts without it", "err", err) // its Run tries again
 		return nil
@@ -85,7 +89,10 @@ func (ps *Parts) openPodman(_ context.Context, p *part.Part) error {
 	}
 	ps.names.AddEngine(names.Engine{LocalNames: podman.LocalNames{Rootless: ps.Cfg.Rootless}, Domain: runtime.PodmanDomain})
 	nets := podman.Open(cfg)
-	hooks := &podman.Hooks{Cfg: ps.Cfg, Ports: ps.wiring.Ports, Records: ps.inventory.Records, Naming: ps.names.Registrar, Watcher: ps.Watcher, Log: ps.Log}
+	hooks := &podman.Hooks{
+		Cfg: ps.Cfg, Ports: ps.wiring.Ports, Records: ps.inventory.Records, Naming: ps.names.Registrar, Watcher: ps.Watcher,
+		Log: ps.Log,
+	}
 	p.Loop(part.TakeInterfaces, "maintain Podman's networks", nets.Run)
 	if ps.Cfg.Engines.Endpoint(config.EnginePodman) != "" {
 		p.Describe = nets.Describe
@@ -109,7 +116,8 @@ func (ps *Parts) openProfiles(_ context.Context, p *part.Part) error {
 	ps.wiring.Ports.OnChange(func(string) { queue.Wake(changed) })
 	ps.inventory.Residents.OnPut(func(string) { queue.Wake(changed) })
 	profiles := &podman.Profiles{
-		Residents: ps.inventory.Residents, Changed: changed, Inspect: libpod.InspectLocal, Unchecked: ps.names.Health.Note, Log: ps.Log.With("part", "discovery"),
+		Residents: ps.inventory.Residents, Changed: changed, Inspect: libpod.InspectLocal, Unchecked: ps.names.Health.Note,
+		Log:    ps.Log.With("part", "discovery"),
 		Needed: func() bool { return shown.Load() && !ps.inventory.Engines.Named(config.EnginePodman).Connected() },
 	}
 	p.Loop(part.Answer, "read the ports of Podman's containers", profiles.Run)

@@ -51,8 +51,8 @@ type job struct {
 	err    error // valid after done is closed
 }
 
-// NewWatcher returns a Watcher.
-func NewWatcher(parts Deps, drivers map[string]Driver, delay func(runtime.Container, runtime.Target) func()) *Watcher {
+// newWatcher returns a Watcher.
+func newWatcher(parts Deps, drivers map[string]Driver, delay func(runtime.Container, runtime.Target) func()) *Watcher {
 	return &Watcher{
 		Deps: parts, Drivers: drivers, Delay: delay, base: context.Background(), jobs: map[string]*job{},
 		members: sharers{due: make(chan struct{}, 1)},

@@ -91,7 +91,7 @@ func TestRefusedContainerIsExplained(t *testing.T) {
 func TestExitBeforeTheEngineNotices(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gone := func(string) (runtime.Target, error) { return runtime.Target{}, netlink.ErrNoTarget }
-		es := newWatcher(t, gone)
+		es := testWatcher(t, gone)
 		es.Records.Put("attached", inventory.Record{})
 		e, _ := nodetest.Podman(t, &slowEngine{running: 1e9})
 		for id, want := range map[string]bool{"attached": true, "unseen": false} {
@@ -112,7 +112,7 @@ func TestExitCancelsAttach(t *testing.T) {
 		"listed":  func(ctx context.Context, w *Watcher) error { return w.joinWithRetry(ctx, e, c) },
 	} {
 		ctx, cancel := context.WithCancel(t.Context())
-		w := newWatcher(t, func(string) (runtime.Target, error) {
+		w := testWatcher(t, func(string) (runtime.Target, error) {
 			cancel()
 			return runtime.Target{}, netlink.ErrNoTarget
 		})
@@ -143,7 +143,7 @@ func TestSlowDiskKillsNoContainer(t *testing.T) {
 		tries := 0
 		client := &shimmedEngine{}
 		slow := func(string) (runtime.Target, error) { tries++; return runtime.Target{}, store.ErrSlow }
-		es := newWatcher(t, slow)
+		es := testWatcher(t, slow)
 		e, _ := nodetest.Podman(t, client)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -154,11 +154,11 @@ func TestSlowDiskKillsNoContainer(t *testing.T) {
 	})
 }
 
-// newWatcher returns a Watcher on a kernel that finds namespaces with find. It cannot attach anything.
-func newWatcher(t *testing.T, find func(string) (runtime.Target, error)) *Watcher {
+// testWatcher returns a Watcher on a kernel that finds namespaces with find. It cannot attach anything.
+func testWatcher(t *testing.T, find func(string) (runtime.Target, error)) *Watcher {
 	b := nodetest.NewBase(t)
 	b.Kernel.Find = find
-	return NewWatcher(Deps{
+	return newWatcher(Deps{
 		Records: b.Records, Ports: b.Ports, Singles: names.NewClaims(names.ClaimsConfig{}),
 		Naming:  &names.Registrar{Records: b.Records, Singles: names.NewClaims(names.ClaimsConfig{})},
 		Targets: &attach.Finder{Ports: b.Ports}, Log: nodetest.Quiet,
@@ -173,7 +173,7 @@ func (refusing) Started(context.Context, runtime.Container) error { return error
 // A container that waits for its network is killed after a failure. One that has it runs on.
 func TestOnlyWaitingContainersAreKilled(t *testing.T) {
 	for _, attached := range []bool{false, true} {
-		w := newWatcher(t, nil)
+		w := testWatcher(t, nil)
 		w.Drivers = map[string]Driver{"": refusing{}}
 		c := nodetest.Container(7, "")
 		if attached {
@@ -190,7 +190,7 @@ func TestOnlyWaitingContainersAreKilled(t *testing.T) {
 
 // A leased port that has not got its container is a problem until it has.
 func TestUnassignedPortIsProblem(t *testing.T) {
-	w := newWatcher(t, nil)
+	w := testWatcher(t, nil)
 	w.Drivers = map[string]Driver{"": refusing{}}
 	c := nodetest.Container(7, "web")
 	e := ports.Endpoint{Driver: ports.Docker, ID: strings.Repeat("e", 64)}

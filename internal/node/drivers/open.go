@@ -59,7 +59,8 @@ func Open(ctx context.Context, d *part.Daemon, plane *dataplane.Parts, c *cluste
 // openEndpoints creates the service that answers interface requests from the CNI and Podman plugins.
 func (ps *Parts) openEndpoints(_ context.Context, p *part.Part) error {
 	e := &Endpoints{
-		Subnets: ps.addresses.Subnets, Networks: ps.addresses.Catalogue.List, Ports: ps.wiring.Ports, Records: ps.inventory.Records, Ways: ps.attach.Ways, Releaser: ps.attach.Releaser,
+		Subnets: ps.addresses.Subnets, Networks: ps.addresses.Catalogue.List, Ports: ps.wiring.Ports, Records: ps.inventory.Records,
+		Ways: ps.attach.Ways, Releaser: ps.attach.Releaser,
 		Dual: ps.Cfg.Addresses.PodDual, MTU: func() int { return ps.Cfg.MTU }, Run: ps.Cfg.Paths.Run, Log: ps.Log.With("part", "endpoints"),
 	}
 	if ps.addresses.Allocator != nil {
@@ -82,12 +83,16 @@ func (ps *Parts) openEndpoints(_ context.Context, p *part.Part) error {
 // openContainers serves the verbs on containers, and follows their engines.
 func (ps *Parts) openContainers(_ context.Context, p *part.Part) error {
 	deps := Deps{
-		Cfg: ps.Cfg, Engines: ps.inventory.Engines, Records: ps.inventory.Records, Ports: ps.wiring.Ports, Networks: ps.addresses.Networks, Addresses: ps.addresses.Allocator, Subnets: ps.addresses.Subnets,
-		Names: ps.names.Server, Health: ps.names.Health, Singles: ps.names.Claims, Naming: ps.names.Registrar, Ways: ps.attach.Ways, Releaser: ps.attach.Releaser, Targets: ps.attach.Targets,
-		Residents: ps.inventory.Residents, Withdrawals: ps.attach.Withdrawals, Log: ps.Log.With("part", "containers"),
+		Cfg: ps.Cfg, Engines: ps.inventory.Engines, Records: ps.inventory.Records, Ports: ps.wiring.Ports,
+		Networks: ps.addresses.Networks, Addresses: ps.addresses.Allocator, Subnets: ps.addresses.Subnets, Names: ps.names.Server,
+		Health: ps.names.Health, Singles: ps.names.Claims, Naming: ps.names.Registrar, Ways: ps.attach.Ways,
+		Releaser: ps.attach.Releaser, Targets: ps.attach.Targets, Residents: ps.inventory.Residents, Withdrawals: ps.attach.Withdrawals,
+		Log: ps.Log.With("part", "containers"),
 	}
-	ps.Verbs = &Verbs{Deps: deps, HasPolicy: func() bool { return ps.policies.Enforcer.Shown.Load() != nil }, HostLines: ps.access.Exposure.Shown}
-	ps.Watcher = NewWatcher(deps, map[string]Driver{config.EngineDocker: ps.Docker}, ps.Docker.Delay)
+	ps.Verbs = &Verbs{
+		Deps: deps, HasPolicy: func() bool { return ps.policies.Enforcer.Shown.Load() != nil }, HostLines: ps.access.Exposure.Shown,
+	}
+	ps.Watcher = newWatcher(deps, map[string]Driver{config.EngineDocker: ps.Docker}, ps.Docker.Delay)
 	if ps.addresses.Allocator != nil && !ps.Cfg.SharesBridge {
 		ps.addresses.Allocator.OnYield(ps.readdress)
 	}
@@ -102,12 +107,13 @@ func (ps *Parts) openContainers(_ context.Context, p *part.Part) error {
 
 // openDiscovery opens the socket that describes the containers of all hosts.
 func (ps *Parts) openDiscovery(_ context.Context, p *part.Part) error {
-	d := OpenDiscovery(DiscoveryConfig{
-		Shown: ps.Cfg.Discovery, Subnet: ps.Cfg.Addresses.DefaultSubnet, Dir: ps.Cfg.Paths.Discovery(), Table: ps.addresses.Members, Networks: ps.addresses.Catalogue.List,
-		Log: ps.Log.With("part", "discovery"),
+	d := openDiscovery(DiscoveryConfig{
+		Shown: ps.Cfg.Discovery, Subnet: ps.Cfg.Addresses.DefaultSubnet, Dir: ps.Cfg.Paths.Discovery(), Table: ps.addresses.Members,
+		Networks: ps.addresses.Catalogue.List, Log: ps.Log.With("part", "discovery"),
 		Hosts: func(ctx context.Context) (DiscoveryHosts, error) {
 			listed, err := ps.policies.Enforcer.Listed(ctx)
-			return DiscoveryHosts{Listed: listed, Silent: ps.cluster.Mesh.Silent(), Gone: ps.cluster.Mesh.View.Load().Gone, Carried: ps.cluster.Mesh.Carried()}, err
+			mesh := ps.cluster.Mesh
+			return DiscoveryHosts{Listed: listed, Silent: mesh.Silent(), Gone: mesh.View.Load().Gone, Carried: mesh.Carried()}, err
 		},
 	})
 	ps.addresses.Members.OnChange(d.Changed)

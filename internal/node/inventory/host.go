@@ -17,7 +17,7 @@ type HostInterface struct {
 	Exposed   bool // the user has asked for it; otherwise a service or a command needs it
 }
 
-// SetHost replaces the host's interfaces. Package expose saves them. The caller must not change list afterwards.
+// SetHost replaces the host's interfaces. Package access saves them. The caller must not change list afterwards.
 func (rs *Records) SetHost(list []HostInterface) {
 	if was := rs.host.Swap(&list); was == nil || !reflect.DeepEqual(*was, list) {
 		rs.changed(api.HostOwner)

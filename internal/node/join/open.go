@@ -57,7 +57,10 @@ func Open(ctx context.Context, d *part.Daemon, plane *dataplane.Parts, c *cluste
 
 // openHosts lets this host list and remove hosts, and change the password of all.
 func (ps *Parts) openHosts(_ context.Context, p *part.Part) error {
-	p.Operations = (&Hosts{Mesh: ps.cluster.Mesh, Secrets: ps.cluster.Secrets, Calls: ps.cluster.Calls, Address: ps.cluster.HostAddresses.Likeliest, Survey: ps.observe.Survey.Survey}).Operations()
+	p.Operations = (&Hosts{
+		Mesh: ps.cluster.Mesh, Secrets: ps.cluster.Secrets, Calls: ps.cluster.Calls, Address: ps.cluster.HostAddresses.Likeliest,
+		Survey: ps.observe.Survey.Survey,
+	}).Operations()
 	return nil
 }
 
@@ -72,17 +75,19 @@ func (ps *Parts) HasPast() bool {
 // openEntry lets this host compare itself with a network, and enter it.
 func (ps *Parts) openEntry(_ context.Context, p *part.Part) error {
 	ps.Entry = &Entry{Door: ps.cluster.Door, Host: Host{
-		Identity: ps.Identity, Dir: ps.Cfg.Paths.State, Store: ps.Store, Mesh: ps.cluster.Mesh, Secrets: ps.cluster.Secrets, Addresses: ps.addresses.Allocator, Subnets: ps.addresses.Subnets,
-		Names: ps.names.Server, Singles: ps.names.Singles, Catalogue: ps.addresses.Catalogue, Clients: ps.access.Clients, Policy: ps.policies.Enforcer, Log: ps.Log.With("part", "join"),
+		Identity: ps.Identity, Dir: ps.Cfg.Paths.State, Store: ps.Store, Mesh: ps.cluster.Mesh, Secrets: ps.cluster.Secrets,
+		Addresses: ps.addresses.Allocator, Subnets: ps.addresses.Subnets, Names: ps.names.Server, Singles: ps.names.Singles,
+		Catalogue: ps.addresses.Catalogue, Clients: ps.access.Clients, Policy: ps.policies.Enforcer, Log: ps.Log.With("part", "join"),
 		Interfaces: Interfaces{
 			List: func(ctx context.Context) api.Host {
 				ps.attach.Withdrawals.AwaitOwners(ctx)
 				_, _ = ps.attach.Releaser.Reap(ctx, "") // what it misses counts as running
 				return ps.Describe(ctx, api.WithContainers).Host()
 			},
-			Withdraw: ps.withdraw, Renew: ps.renew, ReleaseIdle: ps.attach.Withdrawals.ReleaseIdle, StopCommand: ps.attach.Withdrawals.StopCommand,
-			Follow: ps.attach.Withdrawals.FollowNetworks, DropName: ps.access.DropHostName, Known: ps.attach.Withdrawals.Known,
-			CloseNetwork: ps.addresses.Networks.Close, Lowest: ps.drivers.Docker.ChosenByDocker,
+			Withdraw: ps.withdraw, Renew: ps.renew, ReleaseIdle: ps.attach.Withdrawals.ReleaseIdle,
+			StopCommand: ps.attach.Withdrawals.StopCommand, Follow: ps.attach.Withdrawals.FollowNetworks,
+			DropName: ps.access.DropHostName, Known: ps.attach.Withdrawals.Known, CloseNetwork: ps.addresses.Networks.Close,
+			Lowest:  ps.drivers.Docker.ChosenByDocker,
 			Running: func(id string) (string, bool) { return ps.inventory.Records.NameOf(id), ps.wiring.Ports.Has(id) },
 		},
 	}}

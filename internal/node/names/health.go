@@ -105,8 +105,8 @@ type HealthMonitor struct {
 	waiting []func(context.Context) // for Run
 }
 
-// OpenHealth restores the conditions of the containers that are still attached.
-func OpenHealth(cfg HealthConfig) *HealthMonitor {
+// openHealth restores the conditions of the containers that are still attached.
+func openHealth(cfg HealthConfig) *HealthMonitor {
 	m := &HealthMonitor{HealthConfig: cfg, of: map[string]condition{}}
 	store.Load(m.Store, healthPrefix, func(id string, k condition) bool {
 		if r, _ := m.Records.Get(id); !m.Ports.Has(r.Owner) && m.Residents.OwnerOf(id) == "" {

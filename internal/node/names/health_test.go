@@ -35,7 +35,7 @@ func TestHealthFollowsTheEngine(t *testing.T) {
 		c := &oneEngine{ID: id, Running: true, Health: runtime.Healthy, StopSignal: 15, StopTimeout: time.Minute}
 		e, events := nodetest.Podman(t, c)
 		b.Records.Put(id, inventory.Record{})
-		m := OpenHealth(HealthConfig{Store: b.Store, Records: b.Records, Ports: b.Ports, Engines: inventory.Engines{e}, Checks: noChecks{}})
+		m := openHealth(HealthConfig{Store: b.Store, Records: b.Records, Ports: b.Ports, Engines: inventory.Engines{e}, Checks: noChecks{}})
 		nodetest.Run(t, m.Run)
 		started := func(context.Context, string) {}
 		is := func(after time.Duration, what string, want runtime.Health) {

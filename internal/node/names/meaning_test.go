@@ -26,9 +26,9 @@ func (e *engine) Neighbours(id, name string) ([]Neighbour, bool) {
 }
 func (e *engine) SearchOrder(string) []runtime.Endpoint { return e.order }
 
-func newResolver(t *testing.T, b nodetest.Base, e *engine) *Resolver {
+func testResolver(t *testing.T, b nodetest.Base, e *engine) *Resolver {
 	served := serveNames(t, b)
-	return NewResolver(ResolverConfig{
+	return newResolver(ResolverConfig{
 		Cfg: served.Cfg, Records: b.Records, Ports: b.Ports, Networks: b.Networks, Names: served,
 		Claims: func() *single.View { return &single.View{} }, Engines: []Engine{{LocalNames: e}},
 	})
@@ -40,7 +40,7 @@ func TestReplicasOf(t *testing.T) {
 	replica := nodetest.Container(1, "")
 	replica.Labels = map[string]string{runtime.LabelHostname: "other db"}
 	b.Attach(t, replica, 0, "10.32.0.1/12")
-	rs := newResolver(t, b, &engine{neighbours: map[string][]Neighbour{
+	rs := testResolver(t, b, &engine{neighbours: map[string][]Neighbour{
 		"cache": {{ID: "plain"}}, "db": {{ID: replica.ID}}, "other": {{ID: replica.ID, Private: true}},
 	}})
 	for name, want := range map[string]bool{"cache": true, "db": false, "other": true, "mail": false} {
@@ -57,7 +57,7 @@ func TestMeans(t *testing.T) {
 	b.Attach(t, asking, 0, "10.0.0.9/24")
 	b.Attach(t, asking, 3, "10.3.0.9/24")
 	e := &engine{}
-	rs := newResolver(t, b, e)
+	rs := testResolver(t, b, e)
 	rs.Names.Visible = func(segment uint16, _, a netip.Addr) bool { return uint16(a.As4()[1]) == segment }
 	holders := []netip.Prefix{netip.MustParsePrefix("10.0.0.1/24"), netip.MustParsePrefix("10.3.0.1/24")}
 	if err := rs.Names.Register(t.Context(), "holder", []string{"db.weave.local"}, holders); err != nil {

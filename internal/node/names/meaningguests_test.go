@@ -21,7 +21,7 @@ func TestContainersComeFirst(t *testing.T) {
 	b.Attach(t, asking, 0, "10.0.0.9/24")
 	b.Attach(t, asking, 1, "10.1.0.9/24")
 	b.Attach(t, asking, 2, "10.2.0.9/24")
-	rs := newResolver(t, b, &engine{
+	rs := testResolver(t, b, &engine{
 		neighbours: map[string][]Neighbour{"bridged": {{ID: "local", Network: "zoo"}}},
 		order:      []runtime.Endpoint{{Network: "front"}, {Network: "shop"}, {Network: "zoo"}},
 	})

@@ -71,8 +71,9 @@ func (ps *Parts) AddEngine(e Engine) { ps.resolver.Engines = append(ps.resolver.
 
 // openHealth restores the health of containers.
 func (ps *Parts) openHealth(_ context.Context, p *part.Part) error {
-	ps.Health = OpenHealth(HealthConfig{
-		Store: ps.Store, Records: ps.inventory.Records, Residents: ps.inventory.Residents, Ports: ps.wiring.Ports, Engines: ps.inventory.Engines, Checks: ps.checks,
+	ps.Health = openHealth(HealthConfig{
+		Store: ps.Store, Records: ps.inventory.Records, Residents: ps.inventory.Residents, Ports: ps.wiring.Ports,
+		Engines: ps.inventory.Engines, Checks: ps.checks,
 	})
 	p.Loop(part.FollowEngines, "follow the containers' health", ps.Health.Run)
 	p.Close = ps.checks.Wait
@@ -81,7 +82,7 @@ func (ps *Parts) openHealth(_ context.Context, p *part.Part) error {
 
 // openSingles opens the claims to services that run on one host only.
 func (ps *Parts) openSingles(_ context.Context, p *part.Part) error {
-	ps.Singles = OpenSingles(ps.Store, ps.cluster.Mesh, ps.Log.With("part", "names"))
+	ps.Singles = openSingles(ps.Store, ps.cluster.Mesh, ps.Log.With("part", "names"))
 	p.Loop(part.Decide, "keep services single", ps.Singles.Run)
 	return nil
 }
@@ -89,12 +90,9 @@ func (ps *Parts) openSingles(_ context.Context, p *part.Part) error {
 // openNames opens the name catalogue and the name server.
 func (ps *Parts) openNames(ctx context.Context, p *part.Part) (err error) {
 	host := ServerConfig{
-		Name: ps.Name, Cfg: ps.Cfg.Names, Store: ps.Store, Mesh: ps.cluster.Mesh, Bridge: ps.plane.Bridge, Own: ps.plane.HostService(), Visible: ps.mayResolve,
-		Joined:      len(ps.cluster.Memory.Mesh.Addresses) > 0,
-		Keeper:      ps.wiring.Keeper,
-		Forwards:    ps.addresses.Networks.Forwards,
-		Networks:    ps.clients.NetworksAt,
-		NetworkName: ps.addresses.Networks.NameOf,
+		Name: ps.Name, Cfg: ps.Cfg.Names, Store: ps.Store, Mesh: ps.cluster.Mesh, Bridge: ps.plane.Bridge, Own: ps.plane.HostService(),
+		Visible: ps.mayResolve, Joined: len(ps.cluster.Memory.Mesh.Addresses) > 0, Keeper: ps.wiring.Keeper,
+		Forwards: ps.addresses.Networks.Forwards, Networks: ps.clients.NetworksAt, NetworkName: ps.addresses.Networks.NameOf,
 		HomeOf: func(a netip.Addr) string {
 			return cmp.Or(ps.addresses.Catalogue.List().Home(a), &networks.Network{}).Name
 		},
@@ -126,7 +124,9 @@ func (ps *Parts) openNames(ctx context.Context, p *part.Part) (err error) {
 	ps.Health.OnChange(ps.Server.Refresh)
 	ps.Singles.OnChange(ps.Server.Wake)
 	p.Do(part.AnnounceNames, ps.Server.Announce)
-	p.Operations, p.Describe, p.Metrics = ps.Server.Operations(), ps.Server.Describe, []prometheus.Collector{Metrics{Loop: ps.Server}}
+	p.Operations = ps.Server.Operations()
+	p.Describe = ps.Server.Describe
+	p.Metrics = []prometheus.Collector{Metrics{Loop: ps.Server}}
 	p.Reset = func(ctx context.Context) error {
 		ps.Server.Leave(ctx)
 		return nil
@@ -138,12 +138,12 @@ func (ps *Parts) openNames(ctx context.Context, p *part.Part) (err error) {
 // openNaming opens the parts that decide which names a container has.
 func (ps *Parts) openNaming(_ context.Context, p *part.Part) error {
 	ps.Claims = NewClaims(ClaimsConfig{
-		Loop: ps.Singles, Names: ps.Server, Records: ps.inventory.Records, Residents: ps.inventory.Residents, Ports: ps.wiring.Ports, Networks: ps.addresses.Networks,
-		Engines: ps.inventory.Engines, Projects: ps.addresses.Members.Projects, Log: ps.Log,
+		Loop: ps.Singles, Names: ps.Server, Records: ps.inventory.Records, Residents: ps.inventory.Residents, Ports: ps.wiring.Ports,
+		Networks: ps.addresses.Networks, Engines: ps.inventory.Engines, Projects: ps.addresses.Members.Projects, Log: ps.Log,
 	})
 	ps.Registrar = &Registrar{
-		Cfg: ps.Cfg, Records: ps.inventory.Records, Residents: ps.inventory.Residents, Ports: ps.wiring.Ports, Bridge: ps.plane.Bridge, Names: ps.Server, Health: ps.Health,
-		Singles: ps.Claims, Log: ps.Log,
+		Cfg: ps.Cfg, Records: ps.inventory.Records, Residents: ps.inventory.Residents, Ports: ps.wiring.Ports, Bridge: ps.plane.Bridge,
+		Names: ps.Server, Health: ps.Health, Singles: ps.Claims, Log: ps.Log,
 	}
 	if ps.Server == nil {
 		return nil
@@ -161,8 +161,9 @@ func (ps *Parts) openNaming(_ context.Context, p *part.Part) error {
 
 // openResolver takes the DNS queries of containers over from the previous daemon, and serves names in each segment.
 func (ps *Parts) openResolver(_ context.Context, p *part.Part) error {
-	r := NewResolver(ResolverConfig{
-		Cfg: ps.Cfg.Names, Records: ps.inventory.Records, Ports: ps.wiring.Ports, Networks: ps.addresses.Networks, Names: ps.Server, Claims: ps.Singles.Claims,
+	r := newResolver(ResolverConfig{
+		Cfg: ps.Cfg.Names, Records: ps.inventory.Records, Ports: ps.wiring.Ports, Networks: ps.addresses.Networks, Names: ps.Server,
+		Claims: ps.Singles.Claims,
 	})
 	ps.resolver = r
 	p.Loop(part.TakeInterfaces, "serve names in networks", func(ctx context.Context) error { return ps.wiring.Ports.Run(ctx, ps.serveSegment) })
@@ -226,7 +227,8 @@ func (ps *Parts) mayResolve(segment uint16, client, a netip.Addr) bool {
 	if segment == 0 && (client == ps.plane.HostService() || client.IsLoopback()) && ps.exposedAround(a) {
 		return true
 	}
-	all, home := ps.addresses.Catalogue.List(), uint16(0)
+	all := ps.addresses.Catalogue.List()
+	home := uint16(0)
 	if own := all.At(segment, a); own == nil && segment != 0 || own != nil && own.Has(a) { // a network with only a number sees all
 		return true
 	}

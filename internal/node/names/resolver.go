@@ -58,8 +58,8 @@ type Neighbour struct {
 	Private bool // its short names stay the engine's, even if it has asked weave for them
 }
 
-// NewResolver returns a Resolver.
-func NewResolver(cfg ResolverConfig) *Resolver {
+// newResolver returns a Resolver.
+func newResolver(cfg ResolverConfig) *Resolver {
 	return &Resolver{ResolverConfig: cfg, servers: newHostServers(cfg.Cfg.ResolvConf)}
 }
 

@@ -29,8 +29,8 @@ type Singles struct {
 	onChange []func()
 }
 
-// OpenSingles loads the saved claims.
-func OpenSingles(st *store.Store, m *cluster.Mesh, log *slog.Logger) *Singles {
+// openSingles loads the saved claims.
+func openSingles(st *store.Store, m *cluster.Mesh, log *slog.Logger) *Singles {
 	self := m.View.Load().Self
 	s := &Singles{mesh: m, changed: make(chan struct{}, 1), core: single.New(single.Config{
 		Name: self.Name, Nickname: self.Nickname, Incarnation: self.Incarnation, Rand: cluster.NewRand(), Ephemeral: self.Ephemeral > 0,

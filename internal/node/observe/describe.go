@@ -29,9 +29,10 @@ func (ps *Parts) describeContainers(_ context.Context, d *api.Description) {
 	for _, p := range ps.wiring.Ports.All() {
 		e := ps.policies.Roster.Endpoint(p.OwnerID())
 		d.Containers = append(d.Containers, api.Interface{
-			ID: p.OwnerID(), Name: cmp.Or(ps.inventory.Records.NameOf(p.ID), nameOfNamespace(p, d.Names)), Network: networkOf(p, known), Segment: p.Segment,
-			MAC: p.MAC.String(), Addresses: p.Addresses, Health: ps.names.Health.Of(p.OwnerID()),
-			Service: flows.ServiceOf(e.ID, ps.policies.WorkloadOf(e.Labels), e.Names, e.Labels), Healthy: ps.names.Health.Healthy(p.OwnerID()),
+			ID: p.OwnerID(), Name: cmp.Or(ps.inventory.Records.NameOf(p.ID), nameOfNamespace(p, d.Names)), Network: networkOf(p, known),
+			Segment: p.Segment, MAC: p.MAC.String(), Addresses: p.Addresses, Health: ps.names.Health.Of(p.OwnerID()),
+			Service: flows.ServiceOf(e.ID, ps.policies.WorkloadOf(e.Labels), e.Names, e.Labels),
+			Healthy: ps.names.Health.Healthy(p.OwnerID()),
 		})
 	}
 }
@@ -89,7 +90,8 @@ func (ps *Parts) captureStats() map[string]int {
 	}
 	for _, sock := range ps.plane.Data.Sockets[0] {
 		if sock != nil { // bytes, as the kernel granted them
-			stats["ReceiveBuffer"], stats["SendBuffer"] = sock.Stats().RecvBuffer, sock.Stats().SendBuffer
+			stats["ReceiveBuffer"] = sock.Stats().RecvBuffer
+			stats["SendBuffer"] = sock.Stats().SendBuffer
 		}
 	}
 	return stats

@@ -18,7 +18,8 @@ import (
 // openFlows lets this host record its flows, and list those of all hosts.
 func (ps *Parts) openFlows(_ context.Context, p *part.Part) error {
 	host := flows.Host{
-		Source: ps.plane.Data, Policy: ps.policies.Enforcer.InForce, Owners: ps.addresses.Members.Owners, Outdated: ps.policies.Enforcer.Outdated(), Listening: ps.listening,
+		Source: ps.plane.Data, Policy: ps.policies.Enforcer.InForce, Owners: ps.addresses.Members.Owners,
+		Outdated: ps.policies.Enforcer.Outdated(), Listening: ps.listening,
 		Hosts: func() int { return len(ps.cluster.Mesh.View.Load().Peers) },
 		Networks: func() func(members.Place) string {
 			known := ps.addresses.Catalogue.List()
@@ -34,14 +35,19 @@ func (ps *Parts) openFlows(_ context.Context, p *part.Part) error {
 	}
 	if ps.policies.Pods != nil {
 		ps.plane.Bridge.ObserveAfterNAT()
-		host.PodsDeny, host.Services, host.Owners = ps.policies.Pods.Denies, ps.policies.Pods.Services, ps.ownersWithWorkloads
-		collector.Services, collector.Directory = ps.policies.Pods.Services, ps.directoryWithWorkloads
+		host.PodsDeny = ps.policies.Pods.Denies
+		host.Services = ps.policies.Pods.Services
+		host.Owners = ps.ownersWithWorkloads
+		collector.Services = ps.policies.Pods.Services
+		collector.Directory = ps.directoryWithWorkloads
 	}
 	recorder := flows.NewRecorder(host)
 	ps.cluster.Calls.Handle(flows.Method, recorder.Serve)
 	p.Describe = recorder.Describe
 	p.Loop(part.Answer, "record denials", recorder.Run)
-	p.Operations = []api.Handler{api.WatchFlows.By(collector.WatchFlows), api.ListKnownEnds.By(ps.knownEnds), api.Query(api.GetCluster, ps.kubernetes)}
+	p.Operations = []api.Handler{
+		api.WatchFlows.By(collector.WatchFlows), api.ListKnownEnds.By(ps.knownEnds), api.Query(api.GetCluster, ps.kubernetes),
+	}
 	return nil
 }
 

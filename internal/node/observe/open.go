@@ -83,7 +83,8 @@ func (ps *Parts) openStatus(_ context.Context, p *part.Part) error {
 // openSurvey lets this host survey the network, and answer the surveys of others.
 func (ps *Parts) openSurvey(_ context.Context, p *part.Part) error {
 	host := SurveyConfig{
-		Calls: ps.cluster.Calls, View: ps.cluster.Mesh.View.Load, Count: ps.count, Members: ps.addresses.RangeOwners, Announced: ps.announced,
+		Calls: ps.cluster.Calls, View: ps.cluster.Mesh.View.Load, Count: ps.count, Members: ps.addresses.RangeOwners,
+		Announced: ps.announced,
 		Describe:  func(ctx context.Context) api.Host { return ps.Describe(ctx, api.WithContainers).Host() },
 		Catalogue: ps.surveyCatalogue,
 		Meter:     func() func() { return func() {} },
@@ -91,7 +92,7 @@ func (ps *Parts) openSurvey(_ context.Context, p *part.Part) error {
 	if ps.plane.Bridge != nil {
 		host.Meter = ps.plane.Bridge.Meter
 	}
-	ps.Survey = NewSurvey(host)
+	ps.Survey = newSurvey(host)
 	ps.cluster.Mesh.WatchView(ps.Survey.ViewChanged)
 	ps.names.OnChange(func(...string) { ps.Survey.Changed() })
 	p.Loop(part.Answer, "note lost hosts", ps.Survey.Run)
@@ -119,7 +120,8 @@ func (ps *Parts) announced(_ context.Context, host peer.Name) (all []api.Interfa
 	for _, e := range ps.addresses.Members.Directory().Entries {
 		for _, c := range e.Interfaces {
 			if e.Kind == api.EndContainer && e.Peer == host.String() {
-				c.Name, c.Service = strings.TrimSuffix(e.Name, "."+string(ps.Cfg.Names.Domain)), flows.ServiceOf(e.ID, ps.policies.WorkloadOf(e.Labels), e.Names, e.Labels)
+				c.Name = strings.TrimSuffix(e.Name, "."+string(ps.Cfg.Names.Domain))
+				c.Service = flows.ServiceOf(e.ID, ps.policies.WorkloadOf(e.Labels), e.Names, e.Labels)
 				all = append(all, c)
 			}
 		}
@@ -153,7 +155,8 @@ func (ps *Parts) count() Counts {
 // openCapture lets this host serve captures and ask for them.
 func (ps *Parts) openCapture(_ context.Context, p *part.Part) error {
 	source := &capture.Source{
-		Self: ps.Name, Ports: ps.wiring.Ports, Bridge: ps.plane.Bridge, Always: ps.Cfg.AllowCapture, NameOf: ps.inventory.Records.NameOf, Log: ps.Log.With("part", "capture"),
+		Self: ps.Name, Ports: ps.wiring.Ports, Bridge: ps.plane.Bridge, Always: ps.Cfg.AllowCapture,
+		NameOf: ps.inventory.Records.NameOf, Log: ps.Log.With("part", "capture"),
 		Label: func(host peer.Name) string {
 			if p := ps.cluster.Mesh.View.Load().Peer(host); p != nil && p.Nickname != "" {
 				return p.Nickname
@@ -171,12 +174,13 @@ func (ps *Parts) openCapture(_ context.Context, p *part.Part) error {
 // openTrace lets this host trace packets, and serve the ends of other hosts' traces.
 func (ps *Parts) openTrace(_ context.Context, p *part.Part) error {
 	host := trace.Host{
-		Calls: ps.cluster.Calls, Survey: ps.Survey.Survey, TestPolicy: ps.policies.Judge.TestPolicy, Ports: ps.wiring.Ports, Lookup: ps.names.Server.Lookup, Bridged: ps.plane.Bridge != nil,
-		Choose: ps.names.Chooser(),
+		Calls: ps.cluster.Calls, Survey: ps.Survey.Survey, TestPolicy: ps.policies.Judge.TestPolicy, Ports: ps.wiring.Ports,
+		Lookup: ps.names.Server.Lookup, Bridged: ps.plane.Bridge != nil, Choose: ps.names.Chooser(),
 		StandIn: func(a netip.Addr, take func([]byte) bool) (trace.StandIn, error) {
 			return ps.access.Tunnels.StandIn(a, take)
 		},
-		KnownEnds: ps.knownEnds, Directory: ps.addresses.Members.Directory, Doubles: ps.addresses.Members.Doubles, FindRunning: ps.findRunning, Log: ps.Log.With("part", "trace"),
+		KnownEnds: ps.knownEnds, Directory: ps.addresses.Members.Directory, Doubles: ps.addresses.Members.Doubles,
+		FindRunning: ps.findRunning, Log: ps.Log.With("part", "trace"),
 	}
 	if ps.addresses.Allocator != nil {
 		host.Ranges = ps.addresses.Allocator.Report

@@ -50,8 +50,8 @@ type Survey struct {
 	board *board // nil while nobody watches
 }
 
-// NewSurvey returns the survey of a host and registers its method.
-func NewSurvey(host SurveyConfig) *Survey {
+// newSurvey returns the survey of a host and registers its method.
+func newSurvey(host SurveyConfig) *Survey {
 	s := &Survey{SurveyConfig: host, asking: make(chan struct{}, maxAsking), roster: roster{hosts: map[peer.Name]*entry{}}}
 	host.Calls.Handle(method, s.describe)
 	return s

@@ -28,7 +28,7 @@ func newNetwork(t *testing.T, hosts int) *network {
 	n, start := &network{Mesh: callstest.New(hosts)}, time.Now()
 	n.name.Store("web")
 	for i, h := range n.Hosts {
-		n.surveys = append(n.surveys, NewSurvey(SurveyConfig{
+		n.surveys = append(n.surveys, newSurvey(SurveyConfig{
 			Calls: h.Calls, View: h.View, Catalogue: func() api.Catalogue { return api.Catalogue{} },
 			Describe: func(context.Context) api.Host {
 				return api.Host{Name: "forged", Version: "1", Containers: []api.Interface{{ID: "c", Name: n.name.Load().(string)}}}
@@ -169,7 +169,7 @@ func TestHostsComeAndGo(t *testing.T) {
 func TestIntervalGrowsWithRows(t *testing.T) {
 	for _, c := range []struct{ hosts, rows, seconds int }{{3, 10, 1}, {3, 100, 4}, {30, 50, 10}, {300, 20, 100}, {300, 60, 120}} {
 		m := callstest.New(c.hosts)
-		s := NewSurvey(SurveyConfig{Calls: m.Hosts[0].Calls, View: m.Hosts[0].View})
+		s := newSurvey(SurveyConfig{Calls: m.Hosts[0].Calls, View: m.Hosts[0].View})
 		if got := s.interval(m.Hosts[1].Name, c.rows); got != time.Duration(c.seconds)*time.Second {
 			t.Errorf("%+v: %v", c, got)
 		}

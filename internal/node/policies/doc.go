@@ -1,13 +1,13 @@
-// Package policies enforces the network's policy on this host.
+// Package policies enforces the network's policy on this host, and the network policies of a Kubernetes cluster.
 //
-// Enforcer owns policy.Core, which keeps the policy and the endpoints of all hosts in sync. Enforcer computes the addresses that each rule applies
-// to (stack/filter) and passes them to the kernel or, without root, to the data plane.
+// Enforcer owns policy.Core, which keeps the policy and the endpoints of all hosts in sync. Enforcer computes the addresses that each rule
+// applies to (stack/filter) and passes them to the kernel or, without root, to the data plane.
 //
 // # Distribution
 //
-// `weave policy set` sends PUT /policy. If filter.Parse accepts the text, Enforcer makes it the next version of the network's single document.
-// The document is saved, enforced locally and then broadcast in one message. Conflicts are resolved by the higher version, then author,
-// then text, so all copies converge in any order. A peer that lacks the document receives it with the answer to its first request.
+// `weave policy set` sends PUT /policy. If filter.Parse accepts the text, Enforcer makes it the next version of the network's single
+// document. The document is saved, enforced locally and then broadcast in one message. Conflicts are resolved by the higher version, then
+// author, then text, so all copies converge in any order. A peer that lacks the document receives it with the answer to its first request.
 //
 // The core also gossips endpoints: the names, engine labels and addresses of each attachment. Only an endpoint's origin announces it, in
 // one small versioned message per change; digests detect lost messages. filter.Members maps endpoints to the addresses on each side of a
@@ -46,5 +46,23 @@
 // Anti-spoofing is separate. It restricts the source addresses of one port, by a second nftables table that runs before the bridge learns,
 // or by filter.Guard. It applies to engines' containers, not to plain namespaces.
 //
-// This package gets the host's own endpoints from the Endpoints interface, and puts those of all hosts into a members.Table.
+// The Enforcer gets the host's own endpoints from the Roster, and puts those of all hosts into a members.Table.
+//
+// # Kubernetes
+//
+// A PodEnforcer watches pods, namespaces and policies (runtime/kubernetes/client), translates them with a netpolicy.Core, and passes the
+// rules to the kernel through a PodBridge. It changes nothing until all three kinds have been listed. The rules of an earlier daemon stay
+// in force until then, and the current rules stay while the API server is unavailable.
+//
+// The PodEnforcer also lists workloads and Services (package workloads), for traces, flows and suggested policies. Enforcement does not
+// wait for it, so it works under a role that may not read them.
+//
+// The cluster knows a pod's labels before the pod runs, but its addresses only later. The code that assigns the addresses therefore calls
+// AwaitPod, which returns once the kernel's rules cover them. While the kernel refuses the rules, AwaitPod fails and the bridge is closed
+// (runtime.PolicyRefusal).
+//
+// Its methods other than Restore and Run are safe for concurrent use, even before Run. The network's own policy applies in addition.
+//
+// Kubernetes objects are not gossiped. Each node gets them sooner from the API server, and the node that starts a pod knows its labels
+// before any other node knows its address.
 package policies

@@ -43,7 +43,7 @@ func Open(ctx context.Context, d *part.Daemon, plane *dataplane.Parts, c *cluste
 	ps.Roster = &Roster{
 		Ports: w.Ports, Records: inv.Records, Residents: inv.Residents, Names: n.Server, NamesOf: n.Registrar.Of, StateOf: ps.stateOf,
 	}
-	root := !d.Cfg.Rootless
+	root := plane.Bridge != nil
 	kubernetes := d.Cfg.Pods.Node != ""
 	return ps, d.Open(ctx,
 		part.If(root && kubernetes, "follow Kubernetes network policies", ps.openPods),
@@ -62,9 +62,10 @@ func (ps *Parts) stateOf(id string) string {
 
 // openPolicy restores the saved policy and enforces it.
 func (ps *Parts) openPolicy(_ context.Context, p *part.Part) error {
-	ps.Enforcer = OpenEnforcer(Config{
-		Name: ps.Name, Store: ps.Store, Mesh: ps.cluster.Mesh, Bridge: ps.plane.Bridge, Data: ps.plane.Data, Ends: ps.Roster, Table: ps.addresses.Members,
-		Clients: ps.clients, Hosts: ps.addresses.Hosts, Choose: ps.names.Chooser(), Policed: ps.inventory.Residents.SetPoliced, Remember: len(ps.Cfg.Discovery) > 0,
+	ps.Enforcer = openEnforcer(Config{
+		Name: ps.Name, Store: ps.Store, Mesh: ps.cluster.Mesh, Bridge: ps.plane.Bridge, Data: ps.plane.Data, Ends: ps.Roster,
+		Table: ps.addresses.Members, Clients: ps.clients, Hosts: ps.addresses.Hosts, Choose: ps.names.Chooser(),
+		Policed: ps.inventory.Residents.SetPoliced, Remember: len(ps.Cfg.Discovery) > 0,
 	}, ps.Log.With("part", "policy"))
 	ps.names.OnChange(ps.Enforcer.Touch)
 	ps.inventory.Residents.OnPut(func(id string) { ps.Enforcer.Touch(id) })
@@ -90,7 +91,7 @@ func (ps *Parts) openPolicy(_ context.Context, p *part.Part) error {
 
 // openPods opens the enforcement of Kubernetes network policies.
 func (ps *Parts) openPods(_ context.Context, p *part.Part) (err error) {
-	if ps.Pods, err = OpenPods(ps.plane.Bridge, ps.Cfg.Pods.API, ps.Cfg.Pods.Node, ps.Log.With("part", "network policies")); err != nil {
+	if ps.Pods, err = openPods(ps.plane.Bridge, ps.Cfg.Pods.API, ps.Cfg.Pods.Node, ps.Log.With("part", "network policies")); err != nil {
 		return err
 	}
 	ps.plane.Bridge.ExpectPodPolicies()
@@ -101,7 +102,9 @@ func (ps *Parts) openPods(_ context.Context, p *part.Part) (err error) {
 		ps.Pods.Restore(pod)
 	}
 	p.Loop(part.Decide, "follow Kubernetes network policies", ps.Pods.Run)
-	p.Operations, p.Describe, p.Metrics = ps.Pods.Operations(), ps.Pods.Describe, []prometheus.Collector{PodMetrics{Loop: ps.Pods}}
+	p.Operations = ps.Pods.Operations()
+	p.Describe = ps.Pods.Describe
+	p.Metrics = []prometheus.Collector{PodMetrics{Loop: ps.Pods}}
 	return nil
 }
 

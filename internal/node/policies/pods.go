@@ -70,8 +70,8 @@ const (
 
 var kinds = []string{pods, namespaces, rules}
 
-// OpenPods returns a loop for the node with this name. It sends no request yet.
-func OpenPods(bridge PodBridge, where client.Config, node string, log *slog.Logger) (*PodEnforcer, error) {
+// openPods returns a loop for the node with this name. It sends no request yet.
+func openPods(bridge PodBridge, where client.Config, node string, log *slog.Logger) (*PodEnforcer, error) {
 	c, err := client.New(where)
 	if err != nil {
 		return nil, fmt.Errorf("network policies: %w", err)

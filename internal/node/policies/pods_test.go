@@ -82,7 +82,7 @@ func run(t *testing.T, handler http.Handler, s *spy, node string) *PodEnforcer {
 	t.Helper()
 	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
-	l, err := OpenPods(s, client.Config{Server: server.URL}, node, slog.New(slog.DiscardHandler))
+	l, err := openPods(s, client.Config{Server: server.URL}, node, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,7 +157,7 @@ func TestRemind(t *testing.T) {
 	at := httptest.NewServer(server)
 	defer at.Close()
 	s := &spy{calls: make(chan string, 100)}
-	l, err := OpenPods(s, client.Config{Server: at.URL}, "node1", slog.New(slog.DiscardHandler))
+	l, err := openPods(s, client.Config{Server: at.URL}, "node1", slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

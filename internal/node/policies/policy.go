@@ -319,8 +319,8 @@ func (l *Enforcer) pollMesh() []any {
 	return []any{policy.Reachable{Peers: now}}
 }
 
-// OpenEnforcer restores the saved policy and enforces it. It must be called before frames are forwarded.
-func OpenEnforcer(host Config, log *slog.Logger) *Enforcer {
+// openEnforcer restores the saved policy and enforces it. It must be called before frames are forwarded.
+func openEnforcer(host Config, log *slog.Logger) *Enforcer {
 	self := host.Mesh.View.Load().Self
 	l := &Enforcer{
 		Config: host, log: log,

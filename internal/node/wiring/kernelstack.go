@@ -48,8 +48,8 @@ type veth struct {
 	release func() // of the segment
 }
 
-// NewKernelStack returns the Stack of a bridge with a MAC address.
-func NewKernelStack(bridge *netlink.Host, mac runtime.MAC, segments Segments, log *slog.Logger) *KernelStack {
+// newKernelStack returns the Stack of a bridge with a MAC address.
+func newKernelStack(bridge *netlink.Host, mac runtime.MAC, segments Segments, log *slog.Logger) *KernelStack {
 	k := &KernelStack{bridge: bridge, mac: mac, segments: segments, log: log, relay: overlay.NewRelay(), veths: map[uint16]*veth{}}
 	k.relayed = newRelayedPorts(k.listen)
 	return k
@@ -58,7 +58,7 @@ func NewKernelStack(bridge *netlink.Host, mac runtime.MAC, segments Segments, lo
 // Close stops the relayed ports. The interfaces and the kernel's forwarding stay.
 func (k *KernelStack) Close() { k.relay.Close() }
 
-// HostLink implements Stack.
+// Link implements Stack.
 func (k *KernelStack) Link(segment uint16) HostLink {
 	if segment == 0 {
 		mac, addresses, exists := k.bridge.Exposed()
@@ -132,7 +132,7 @@ func (k *KernelStack) passVeths() error {
 	return k.bridge.PassHostLinks(links)
 }
 
-// HostRoute implements Stack.
+// Route implements Stack.
 func (*KernelStack) Route(netip.Addr) HostRoute { return HostRoute{Possible: true} }
 
 // Dial implements Stack.

@@ -136,13 +136,13 @@ func (ps *Parts) openHostStack(_ context.Context, p *part.Part) error {
 	if ps.plane.Bridge != nil {
 		ps.Stack = ps.openKernelStack(p)
 	} else {
-		ps.Stack = NewUserStack(ps.Presence, ps.Rootless, ps.Ports, ps.Ports.Sites)
+		ps.Stack = newUserStack(ps.Presence, ps.Rootless, ps.Ports, ps.Ports.Sites)
 	}
 	return nil
 }
 
 func (ps *Parts) openKernelStack(p *part.Part) Stack {
-	kernel := NewKernelStack(ps.plane.Bridge, runtime.MAC(ps.Name[:]), ps.Ports, ps.Log)
+	kernel := newKernelStack(ps.plane.Bridge, runtime.MAC(ps.Name[:]), ps.Ports, ps.Log)
 	p.Close = kernel.Close
 	if ps.Cfg.SharesBridge {
 		return kernel

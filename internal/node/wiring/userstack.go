@@ -31,14 +31,14 @@ type heldStack struct {
 	release func() // of the segment
 }
 
-// NewUserStack returns the Stack for the results of rootless.Open. segments must be those of package rootless.
-func NewUserStack(main *rootless.Presence, wiring *rootless.Wiring, segments Segments, sites func() []runtime.Site) *UserStack {
+// newUserStack returns the Stack for the results of rootless.Open. segments must be those of package rootless.
+func newUserStack(main *rootless.Presence, wiring *rootless.Wiring, segments Segments, sites func() []runtime.Site) *UserStack {
 	u := &UserStack{main: main, wiring: wiring, segments: segments, sites: sites}
 	u.relayed = newRelayedPorts(u.listen)
 	return u
 }
 
-// HostLink implements Stack.
+// Link implements Stack.
 func (u *UserStack) Link(segment uint16) HostLink {
 	l := HostLink{MAC: runtime.MAC(u.main.MAC())}
 	if segment == 0 {
@@ -79,7 +79,7 @@ func (u *UserStack) leave(segment uint16) error {
 	return held.(heldStack).SetAddresses(nil)
 }
 
-// HostRoute implements Stack. The user's own containers have a route to the host, even if that is not exposed.
+// Route implements Stack. The user's own containers have a route to the host, even if that is not exposed.
 func (u *UserStack) Route(to netip.Addr) HostRoute {
 	switch {
 	case !u.wiring.Has(to):

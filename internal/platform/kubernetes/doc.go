@@ -23,5 +23,5 @@
 // Pod.Run and Watch.Run may be called only once. Probe.Set is safe for concurrent use, and Secrets.Read is not.
 //
 // Frames and addresses are handled by the daemon (reached through internal/api), pods' interfaces by the CNI plugin, and network policies
-// by package podpolicies.
+// by package policies.
 package kubernetes

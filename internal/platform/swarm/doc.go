@@ -10,5 +10,5 @@
 // sees the namespaces that dockerd creates. The plugin therefore needs no mounts, which matters because dockerd 20.10 panics if the
 // source of a mount is missing for a plugin that has a network.
 //
-// The daemon manages the networks (internal/node/docker). The protocol is in runtime/plugin.
+// The daemon manages the networks (internal/node/drivers/docker). The protocol is in runtime/plugin.
 package swarm

@@ -8,7 +8,7 @@
 // first Raise that gets them. A later Raise needs another handshake (Keyless). So does a state that another program has removed: its path
 // breaks, and is raised again.
 //
-// A Manager belongs to one goroutine, the session loop of internal/node/paths. Which peers use the kernel path is decided there.
+// A Manager belongs to one goroutine, the session loop of internal/node/dataplane. Which peers use the kernel path is decided there.
 //
 // Neither end falls back from ESP to WireGuard by itself, because the other end would not know.
 package manager

@@ -20,5 +20,5 @@
 // labels, the node, and the number of each named port. These begin with a colon, which a user's label cannot. A named port becomes one
 // rule for each number that pods use for it.
 //
-// Package client fetches the objects. Package podpolicies decides when to enforce the documents.
+// Package client fetches the objects. Package policies decides when to enforce the documents.
 package netpolicy

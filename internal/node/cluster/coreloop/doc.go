@@ -13,6 +13,6 @@
 // All methods of a Loop are safe for concurrent use, except Feed, which may only be called before Run. The functions of a Driver are called
 // by one goroutine at a time.
 //
-// Packages allocator, names, policies and networks adapt their cores to the loop. The mesh has its own loop, because its core handles
+// Packages addresses, names, policies and clients adapt their cores to the loop. The mesh has its own loop, because its core handles
 // connections rather than messages.
 package coreloop

@@ -165,7 +165,7 @@ type Dataplane struct {
 	// Disputed has the segments that some host uses for another network. It may not know that yet, so they are not flooded.
 	Disputed atomic.Pointer[SegmentSet]
 	flows    maphash.Seed // seeds the hash that spreads flows over the TAP's queues
-	OwnStack bool         // the process runs a TCP/IP stack for a rootless host; see internal/node/rootless
+	OwnStack bool         // the process runs a TCP/IP stack for a rootless host; see internal/node/wiring/rootless
 	Table    atomic.Pointer[Table]
 	Clients  atomic.Pointer[Clients] // nil while this host serves none
 	Clock    *session.Clock

@@ -2,8 +2,8 @@
 //
 //   - A Worker is a goroutine that polls devices and runs each frame to completion. Its Transmitter turns frames into datagrams. Its
 //     receivers, one per UDP socket, turn datagrams into frames.
-//   - An Output seals and sends messages. Package paths also uses one, for heartbeats.
-//   - A Table is an immutable snapshot of peers, keys and paths. Package paths chooses these and publishes a new Table on each change.
+//   - An Output seals and sends messages. Package dataplane also uses one, for heartbeats.
+//   - A Table is an immutable snapshot of peers, keys and paths. Package dataplane chooses these and publishes a new Table on each change.
 //   - The Dataplane holds what all of them share.
 //
 // A frame causes no allocation, logging or hand-over between goroutines, and takes no lock that flows share. Every drop increments a

@@ -2,7 +2,7 @@
 //
 // # Nouns
 //
-//   - Part connects the rest to package containers as its Driver, and to package resolver as its LocalNames.
+//   - Part connects the rest to package drivers as its Driver, and to package names as its LocalNames.
 //   - Nets is the driver that dockerd calls (plugin.Driver), for `docker run --net=weave` and `networks:` in a compose file. It also keeps
 //     dockerd's networks and the Catalogue in sync. Swarm is the driver for a swarm's networks.
 //   - The Catalogue is what all hosts agree on: names, subnets, segments.
@@ -23,7 +23,7 @@
 //
 // # Docker's habits
 //
-// dockerd owns an address from RequestAddress to ReleaseAddress; package subnets allocates it. It names a container only once that runs:
+// dockerd owns an address from RequestAddress to ReleaseAddress; addresses.Subnets allocates it. It names a container only once that runs:
 // starting.go finds out which one an address is for, and preview.go finds its name and labels. It does not retry a restart that has failed:
 // stranded.go does. It resolves the names in its other networks itself: localnames.go knows them.
 //

@@ -16,5 +16,5 @@
 //
 // All methods are safe for concurrent use. Only Checks starts a goroutine.
 //
-// Podman's protocol is in runtime/netavark. Package endpoints tracks the containers in a network.
+// Podman's protocol is in runtime/netavark. drivers.Endpoints tracks the containers in a network.
 package podman

@@ -1,4 +1,4 @@
-// Package inventory knows a cluster as its operators do: as workloads and Services. It is a pure core: it uses no socket, clock, file or
+// Package workloads knows a cluster as its operators do: as workloads and Services. It is a pure core: it uses no socket, clock, file or
 // goroutine. Nothing that is enforced depends on it.
 //
 // A pod's workload follows from the pod alone, by the names that Deployments give their ReplicaSets and CronJobs their Jobs. Deleted pods

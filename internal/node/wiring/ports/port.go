@@ -55,7 +55,7 @@ type Endpoint struct {
 	Reply   api.Endpoint `json:",omitzero"` // Plugin: the reply, for repeated requests
 }
 
-// Allocated reports whether package subnets has allocated the endpoint's addresses.
+// Allocated reports whether addresses.Subnets has allocated the endpoint's addresses.
 func (e Endpoint) Allocated() bool { return e.OwnsAddresses || e.Driver == Docker }
 
 // OwnerID returns the owner ID of a port's addresses and names. That is the container's ID, or the endpoint's ID until the container is

@@ -17,5 +17,5 @@
 //
 // Wiring is safe for concurrent use and makes one change at a time.
 //
-// Package containers decides which containers are attached, and with which addresses.
+// Package drivers decides which containers are attached, and with which addresses.
 package rootless

@@ -22,5 +22,5 @@
 //
 // A netavark before 1.6 cannot run plugins. Adapt then takes its place for the containers that need one.
 //
-// The protocol is in runtime/netavark. The daemon's side is in internal/node/endpoints and internal/node/podman.
+// The protocol is in runtime/netavark. The daemon's side is in internal/node/drivers and internal/node/drivers/podman.
 package plugin
