@@ -176,7 +176,7 @@ func TestPartsKeepTheirFields(t *testing.T) {
 func TestMiddleNamesNoEngine(t *testing.T) {
 	engine := regexp.MustCompile(`(?i).*(docker|podman|swarm|netavark).*`)
 	exempt := regexp.MustCompile(`_test\.go$|names/listen\.go$`) // the server also answers at an engine's address
-	const middle = "attach/* inventory/* names/* addresses/inspect drivers/attach drivers/cutoff drivers/driver drivers/events " +
+	const middle = "attach/* inventory/* names/* addresses/inspect drivers/attach drivers/conditions drivers/driver drivers/events " +
 		"drivers/import drivers/join drivers/list drivers/members drivers/verbs"
 	for files := range strings.FieldsSeq(middle) {
 		names, _ := filepath.Glob("node/" + files + ".go") // the pattern is valid

@@ -7,7 +7,7 @@
 //     containers, and does not disturb them.
 //   - A container that joins an attached namespace becomes a member of its endpoint (members.go).
 //   - CleanUp releases what any way in has left behind. A running container that could not be attached, or whose interface does not work, is a
-//     problem of the host (cutoff.go).
+//     problem of the host (conditions.go).
 //
 // All methods are safe for concurrent use.
 //

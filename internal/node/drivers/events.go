@@ -18,10 +18,9 @@ import (
 )
 
 const (
-	attachRetryMin     = 2 * time.Second // as in Weave Net
-	attachRetryTimeout = time.Minute
-	vanishTimeout      = 2 * time.Second // how long a namespace may outlive its container
-	vanishPoll         = 10 * time.Millisecond
+	attachRetryMin = 2 * time.Second // as in Weave Net
+	vanishTimeout  = 2 * time.Second // how long a namespace may outlive its container
+	vanishPoll     = 10 * time.Millisecond
 )
 
 // A Watcher follows the container engines and attaches their containers. It runs one job per container at a time. A newer event cancels the
@@ -32,10 +31,10 @@ type Watcher struct {
 	// Delay keeps a container's program from starting until done is called, if it can.
 	Delay func(runtime.Container, runtime.Target) (done func())
 
-	cutOff  cutOff
-	members sharers
-	running sync.WaitGroup // counts jobs
-	base    context.Context
+	conditions conditions
+	members    sharers
+	running    sync.WaitGroup // counts jobs
+	base       context.Context
 
 	mu   sync.Mutex
 	jobs map[string]*job // the latest unfinished job of each container
@@ -187,7 +186,7 @@ func (w *Watcher) started(ctx context.Context, e *inventory.Engine, id string) e
 			w.Log.Warn("cannot inspect a container", "id", id, "err", err)
 		}
 		r, _ := w.Records.Get(id)
-		w.noteHandled(ctx, runtime.Container{ID: id, Name: r.Name, Engine: e.Name}, err)
+		w.note(ctx, runtime.Container{ID: id, Name: r.Name, Engine: e.Name}, false, err)
 		return err
 	}
 	w.killed.set(id, nil)
@@ -197,7 +196,6 @@ func (w *Watcher) started(ctx context.Context, e *inventory.Engine, id string) e
 	}
 	switch {
 	case err == nil || ctx.Err() != nil:
-		w.noteHandled(ctx, c, err)
 		return ctx.Err() // the job of the newer event decides
 	case w.hasExited(ctx, e, c): // an earlier job may have attached it, and its program has finished since
 		return ctx.Err()
@@ -209,7 +207,6 @@ func (w *Watcher) started(ctx context.Context, e *inventory.Engine, id string) e
 		}
 	default:
 		w.Log.Warn("a container cannot be attached", "container", c.Name, "id", id, "err", err)
-		w.noteHandled(ctx, c, err)
 	}
 	return err
 }
@@ -254,7 +251,7 @@ func (w *Watcher) Listed(ctx context.Context, e *inventory.Engine, running []run
 		alive[c.ID] = true
 		w.Residents.Put(c)
 		w.Health.Note(ctx, c)
-		w.begin(c.ID, runtime.Started, func(ctx context.Context) error { return w.joinWithRetry(ctx, e, c) })
+		w.begin(c.ID, runtime.Started, func(ctx context.Context) error { return w.joinListed(ctx, c) })
 	}
 	recorded := w.Records.OfEngine(e.Name)
 	if e.RenamesPlugins {
@@ -271,35 +268,20 @@ func (w *Watcher) Listed(ctx context.Context, e *inventory.Engine, running []run
 	}
 }
 
-// joinWithRetry attaches a container that was found running. It retries for a while, because peers may not be connected yet.
-func (w *Watcher) joinWithRetry(ctx context.Context, e *inventory.Engine, c runtime.Container) error {
-	pause := attachRetryMin
-	until := time.Now().Add(attachRetryTimeout)
-	for {
-		err := w.joinStarted(ctx, c)
-		w.noteHandled(ctx, c, err)
-		if err == nil || ctx.Err() != nil || time.Now().After(until) {
-			return cmp.Or(ctx.Err(), err)
-		}
-		w.Log.Warn("a container cannot be attached; trying again", "container", c.Name, "id", c.ID, "in", pause, "err", err)
-		if !wait.Sleep(ctx, pause) {
-			return ctx.Err()
-		}
-		pause = pause * 3 / 2
-		if now, err := e.Client().Inspect(ctx, c.ID); err == nil {
-			c = now
-		}
-		if !c.Running {
-			return nil
-		}
+// joinListed attaches a container that was found running.
+func (w *Watcher) joinListed(ctx context.Context, c runtime.Container) error {
+	err := w.joinStarted(ctx, c)
+	if err != nil && ctx.Err() == nil {
+		w.Log.Warn("a container cannot be attached; trying again", "container", c.Name, "id", c.ID, "err", err)
 	}
+	return cmp.Or(ctx.Err(), err)
 }
 
 // died unregisters a container's names, and releases its addresses once its namespace is gone. If the container has already restarted, died
 // attaches it again.
 func (w *Watcher) died(ctx context.Context, e *inventory.Engine, id string) error {
 	w.driverOf(e.Name).Ended(id)
-	w.cutOff.unhandled.Delete(id)
+	w.conditions.failed.Delete(id)
 	_ = w.review(ctx, id) // FollowMembers repeats it
 	r, ok := w.Records.Get(id)
 	if !ok {
@@ -339,7 +321,7 @@ func (w *Watcher) awaitVanished(ctx context.Context, owner string) error {
 // removed deletes a container's record and frees its addresses at once.
 func (w *Watcher) removed(ctx context.Context, e *inventory.Engine, id string) error {
 	w.driverOf(e.Name).Ended(id)
-	w.cutOff.unhandled.Delete(id)
+	w.conditions.failed.Delete(id)
 	_ = w.review(ctx, id) // FollowMembers repeats it
 	r, ok := w.Records.Get(id)
 	if !ok {

@@ -109,7 +109,7 @@ func TestExitCancelsAttach(t *testing.T) {
 	c, _ := e.Client().Inspect(t.Context(), "id")
 	for name, attach := range map[string]func(context.Context, *Watcher) error{
 		"started": func(ctx context.Context, w *Watcher) error { return w.started(ctx, e, c.ID) },
-		"listed":  func(ctx context.Context, w *Watcher) error { return w.joinWithRetry(ctx, e, c) },
+		"listed":  func(ctx context.Context, w *Watcher) error { return w.joinListed(ctx, c) },
 	} {
 		ctx, cancel := context.WithCancel(t.Context())
 		w := testWatcher(t, func(string) (runtime.Target, error) {
@@ -198,8 +198,8 @@ func TestUnassignedPortIsProblem(t *testing.T) {
 	w.Ports.Import(ports.Request{Owner: e.ID, Endpoint: e})
 	_ = w.joinStarted(t.Context(), c)
 	for _, want := range []int{1, 0} {
-		w.findCutOff()
-		if got := *w.cutOff.faults.Load(); len(got) != want {
+		w.reconcile()
+		if got := *w.conditions.problems.Load(); len(got) != want {
 			t.Errorf("the problems are %v, want %d", got, want)
 		}
 		w.Ports.Assign(e.ID, c.ID)

@@ -22,14 +22,14 @@ const joinAttemptTimeout = 5 * time.Second
 // nothing gets an address too. Its hook may then time out and let it start without one; joinLater attaches it afterwards.
 func (w *Watcher) Join(ctx context.Context, c runtime.Container, all bool) error {
 	err := w.joinNow(ctx, c, all)
+	w.note(ctx, c, all, err)
 	if all && ctx.Err() != nil {
 		w.joinLater(c)
 	}
 	return err
 }
 
-func (w *Watcher) joinNow(ctx context.Context, c runtime.Container, all bool) (err error) {
-	defer func() { w.noteJoin(ctx, c, all, err) }()
+func (w *Watcher) joinNow(ctx context.Context, c runtime.Container, all bool) error {
 	release, err := w.Records.Hold(ctx, c.ID)
 	if err != nil {
 		return err
@@ -98,17 +98,17 @@ func (w *Watcher) JoinedByPlugin(c runtime.Container) bool {
 }
 
 // joinStarted attaches a container that its engine has fully started.
-func (w *Watcher) joinStarted(ctx context.Context, c runtime.Container) error {
+func (w *Watcher) joinStarted(ctx context.Context, c runtime.Container) (err error) {
+	defer func() { w.note(ctx, c, false, err) }()
 	if r, known := w.Records.Get(c.ID); known && r.Name != c.Name { // it may have been renamed while no daemon ran
 		w.followRename(ctx, w.Engines.Named(c.Engine), c.ID, r.Name)
 	}
 	w.identify(ctx, c)
 	w.Residents.Put(c)
 	if err := w.driverOf(c.Engine).Started(ctx, c); err != nil {
-		w.noteUnassigned(ctx, c, err)
 		return err
 	}
-	if err := w.Join(ctx, c, false); err != nil {
+	if err := w.joinNow(ctx, c, false); err != nil {
 		return err
 	}
 	return w.Naming.RegisterExtras(ctx, c.ID) // it need not be attached
@@ -153,6 +153,7 @@ func (w *Watcher) joinLater(c runtime.Container) {
 		for ctx.Err() == nil && w.Ports.StillRunning(was) {
 			attempt, cancel := context.WithTimeout(ctx, joinAttemptTimeout)
 			err := w.joinNow(attempt, c, true)
+			w.note(attempt, c, true, err)
 			timedOut := attempt.Err() != nil
 			cancel()
 			if timedOut {
