@@ -205,7 +205,9 @@ func TestPodmanCutOff(t *testing.T) {
 			good(t, h.client(words("run -d --stop-signal KILL --cap-add NET_ADMIN --name %s --network front %s", name, lab.ImageName)...))
 		}
 		good(t, h.client(words("exec down ip link set eth0 down")...))
-		repairs(t, h, "^the container down is cut off from the network front.*$")
+		subnet, _, _ := strings.Cut(regexp.MustCompile(`\S+ dev eth0 .*src`).FindString(good(t, h.in("web")("ip", "route"))), " ")
+		good(t, h.client(words("exec web ip route del %s", subnet)...))
+		repairs(t, h, "^the container down is cut off from the network front.*\n.* web is cut off.*$")
 		prints(t, "dev eth0", h.in("down"), "ip", "route")
 	})
 }

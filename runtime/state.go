@@ -216,3 +216,9 @@ func ParseFilter(text string) (Filter, error) {
 	}
 	return FilterFor(sources), nil
 }
+
+// Unrouted reports whether some addresses have IPv4 subnets, and none of those has a route.
+func Unrouted(addresses []netip.Prefix, routed func(subnet netip.Prefix) bool) bool {
+	subnets := slices.DeleteFunc(slices.Clone(addresses), func(p netip.Prefix) bool { return !p.Addr().Is4() || p.IsSingleIP() })
+	return len(subnets) > 0 && !slices.ContainsFunc(subnets, func(p netip.Prefix) bool { return routed(p.Masked()) })
+}

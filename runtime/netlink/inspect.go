@@ -49,8 +49,8 @@ func (h *Host) Interface(t runtime.Target) (runtime.MAC, []netip.Prefix, bool, e
 	return macOf(link), addresses, err == nil, err
 }
 
-// Broken reports whether a namespace's interface is missing, down or without addresses. One that the container has put on a bridge needs no
-// address. Broken reports false if it cannot tell.
+// Broken reports whether a namespace's interface is missing, down, or without addresses or a route to its IPv4 subnet. One that the container
+// has put on a bridge needs neither. Broken reports false if it cannot tell.
 func (h *Host) Broken(t runtime.Target) bool {
 	inside, err := h.enter(t)
 	if err != nil {
@@ -65,8 +65,15 @@ func (h *Host) Broken(t runtime.Target) bool {
 	if err != nil {
 		return netns.IsGone(err)
 	}
+	if up := netns.IsUp(link.Attrs()); !up || link.Attrs().MasterIndex != 0 {
+		return !up
+	}
 	addresses, err := inside.addresses(link)
-	return !netns.IsUp(link.Attrs()) || err == nil && len(addresses) == 0 && link.Attrs().MasterIndex == 0
+	if err != nil {
+		return false
+	}
+	routes, _, err := inside.routesBy(link)
+	return len(addresses) == 0 || err == nil && runtime.Unrouted(addresses, func(subnet netip.Prefix) bool { return slices.Contains(routes, subnet) })
 }
 
 // Bridge returns the bridge's MAC address and addresses, except IPv6 link-local ones. It reports false if there is no bridge.

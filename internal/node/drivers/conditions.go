@@ -207,6 +207,6 @@ func (w *Watcher) brokenInterfaces() (problems []problem) {
 }
 
 func (w *Watcher) describeBroken(p ports.Port, r inventory.Record) string {
-	return fmt.Sprintf("the container %s is cut off from the network %s, because %s is gone, down or without addresses; run %s",
+	return fmt.Sprintf("the container %s is cut off from the network %s, because %s is gone, down, or without its addresses or its route; run %s",
 		r.Name, w.Networks.NameOf(p.Segment), p.Name(), w.Engines.RestartCommand(r.Engine, r.Name))
 }

@@ -32,7 +32,7 @@ type Wiring interface {
 	Lives(t runtime.Target) bool
 	// Interface returns an interface's MAC address and IP addresses from the kernel, or false if it does not exist.
 	Interface(t runtime.Target) (runtime.MAC, []netip.Prefix, bool, error)
-	// Broken reports whether an interface is missing from its namespace, down or without addresses. It reports false if in doubt.
+	// Broken reports whether an interface is missing from its namespace, down, or without its addresses or its route. It reports false if in doubt.
 	Broken(t runtime.Target) bool
 	// Intercept returns the files of queries.Open for an attachment's namespace, or with streams set those of queries.Listen. The interface
 	// need not exist.

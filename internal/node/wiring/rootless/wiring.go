@@ -2,6 +2,7 @@ package rootless
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -312,11 +313,13 @@ func (h *Wiring) Broken(t runtime.Target) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	tap := h.living(t.ID)
-	if tap == nil || !slices.ContainsFunc(tap.at.Addresses, func(p netip.Prefix) bool { return p.Addr().Is4() && !p.IsSingleIP() }) {
+	if tap == nil {
 		return false
 	}
 	routes, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/route", tap.watch.PID()))
-	return err == nil && !strings.Contains(string(routes), "\n"+tap.at.Name()+"\t")
+	return err == nil && runtime.Unrouted(tap.at.Addresses, func(subnet netip.Prefix) bool {
+		return strings.Contains(string(routes), fmt.Sprintf("\n%s\t%08X\t", tap.at.Name(), binary.NativeEndian.Uint32(subnet.Addr().AsSlice())))
+	})
 }
 
 // Lives implements ports.Wiring.
