@@ -68,8 +68,8 @@ func (ps *Parts) openHosts(_ context.Context, p *part.Part) error {
 // daemon saves.
 func (ps *Parts) HasPast() bool {
 	saved := func(prefix string) bool { return len(ps.Store.List(prefix)) > 0 }
-	return ps.wiring.Ports.Count() > 0 || len(ps.attach.Withdrawals.Known()) > 0 ||
-		slices.ContainsFunc([]string{"ipam/entry/", "policy/", "network/", "client/", "dns/single/", "dns/barred", "name/", "expose"}, saved)
+	return ps.wiring.Ports.Count() > 0 || len(ps.inventory.Records.Host()) > 0 || len(ps.attach.Withdrawals.Known()) > 0 ||
+		slices.ContainsFunc([]string{"ipam/entry/", "policy/", "network/", "client/", "dns/single/", "dns/barred", "name/"}, saved)
 }
 
 // openEntry lets this host compare itself with a network, and enter it.
