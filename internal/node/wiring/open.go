@@ -167,9 +167,9 @@ func (ps *Parts) openGuard(_ context.Context, p *part.Part) error {
 
 // openPassage keeps the host's firewall from dropping the packets between containers.
 func (ps *Parts) openPassage(_ context.Context, p *part.Part) error {
-	subnets := []netip.Prefix{ps.Cfg.Addresses.Range, ps.Cfg.Addresses.V6}
-	subnets = slices.DeleteFunc(subnets, func(p netip.Prefix) bool { return !p.IsValid() })
 	p.Loop(part.ServeHost, "watch the host's firewall", func(ctx context.Context) error {
+		subnets := []netip.Prefix{ps.Cfg.Addresses.Range, ps.Cfg.Addresses.V6} // the allocator has cleared V6 if the kernel lacks IPv6
+		subnets = slices.DeleteFunc(subnets, func(p netip.Prefix) bool { return !p.IsValid() })
 		ps.plane.Bridge.KeepPassage(ctx, subnets)
 		return nil
 	})
