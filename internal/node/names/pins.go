@@ -37,7 +37,12 @@ func (l *Server) FollowPins(ctx context.Context, current func() map[runtime.Iden
 			began := time.Now()
 			all := current()
 			pause = max(pause, pinShare*time.Since(began))
-			failure.Note(l.Log, l.pin(all), "cannot pin a container's names; they may lead to another project while the daemon is down")
+			err := l.pin(all)
+			failure.Note(l.Log, err, "cannot pin a container's names; they may lead to another project while the daemon is down")
+			if err != nil {
+				pause = max(pause, readRetry)
+				queue.Wake(l.pinsStale)
+			}
 		} else { // the pins of the previous daemon hold meanwhile
 			queue.Wake(l.pinsStale)
 		}
