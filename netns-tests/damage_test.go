@@ -21,7 +21,9 @@ func TestDockerDamagedAttachments(t *testing.T) {
 		good(t, m.Docker(words("run -d --stop-signal KILL --cap-add NET_ADMIN --name %s --net weave %s", name, lab.ImageName)...))
 	}
 	vault := addressIn(t, m, "weave", "vault")
-	ping := func(from, to string) lab.Result { return m.Docker(words("exec guest ping -c1 -W1 -I %s %s", from, to)...) }
+	ping := func(from, to string) lab.Result {
+		return m.Docker(words("exec guest ping -c1 -W1 -I %s %s", from, to)...)
+	}
 
 	t.Run("guard", func(t *testing.T) {
 		const forged = "10.47.0.9"
