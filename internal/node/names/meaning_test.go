@@ -26,7 +26,7 @@ func (e *engine) Neighbours(id, name string) ([]Neighbour, bool) {
 }
 func (e *engine) SearchOrder(string) []runtime.Endpoint { return e.order }
 
-func testResolver(t *testing.T, b nodetest.Base, e *engine) *Resolver {
+func testResolver(t testing.TB, b nodetest.Base, e *engine) *Resolver {
 	served := serveNames(t, b)
 	return newResolver(ResolverConfig{
 		Cfg: served.Cfg, Records: b.Records, Ports: b.Ports, Networks: b.Networks, Names: served,

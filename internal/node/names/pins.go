@@ -21,14 +21,17 @@ const (
 	// pinPause is the shortest time between two updates of the pins.
 	pinPause = 200 * time.Millisecond
 	// pinShare limits the updates to this fraction of a processor, because each one visits all containers.
-	pinShare = 50
+	pinShare = 20
 )
 
-// FollowPins updates the pins of all namespaces after each change of names or networks, and once more when ctx ends.
+// FollowPins updates the pins of all namespaces after each change of names or networks, also if that has come just before ctx ends.
 func (l *Server) FollowPins(ctx context.Context, current func() map[runtime.Identity]Pins) error {
 	for last := false; !last; {
 		select {
 		case <-ctx.Done():
+			if len(l.pinsStale) == 0 {
+				return nil
+			}
 			last = true
 		case <-l.pinsStale:
 		}

@@ -22,7 +22,7 @@ import (
 
 var thisHost, otherHost = peer.Name{2, 5: 1}, peer.Name{2, 5: 2}
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
