@@ -1,4 +1,4 @@
-// Package drivers decides when this host's containers and namespaces are attached and released. Package attach does it. Only the packages
+// Package drivers decides when this host's containers and namespaces are attached and released. Package attach does it. The packages
 // docker and podman know those engines' habits.
 //
 //   - Verbs serves users' requests: attach, detach, dns-add, dns-remove and ps.

@@ -9,7 +9,7 @@
 // container.
 //
 // A Record survives restarts of the container, the daemon and the machine, so that the container gets the same addresses and names again.
-// The addresses of a stopped container are free, but allocated last. Nothing leaks then if no engine reports its removal.
+// The addresses of a stopped container are soon free, but allocated last. Nothing leaks then if no engine reports its removal.
 //
 // # Shared namespaces
 //
