@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -521,7 +523,7 @@ func (s *projectSite) keepsProjectsApart(t *testing.T) {
 func (s *projectSite) waitsForStalledDaemon(t *testing.T, table *projectTable) int {
 	c := table.askers["q-app-1"]
 	eventually(t, soon, func() error {
-		if rules := system(t, c.NS, "nft", "list", "ruleset"); !strings.Contains(rules, "0x361707000") { // the name app in a query
+		if rules := system(t, c.NS, "nft", "list", "ruleset"); !strings.Contains(rules, "0x341505000") { // the name APP in a query
 			return fmt.Errorf("app is not pinned:\n%s", rules)
 		}
 		return nil
@@ -530,14 +532,26 @@ func (s *projectSite) waitsForStalledDaemon(t *testing.T, table *projectTable) i
 	must(t, unix.Kill(pid, unix.SIGSTOP))
 	defer func() { must(t, unix.Kill(pid, unix.SIGCONT)) }()
 	eventually(t, soon, func() error {
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid)) // the pattern is valid
+		for _, name := range threads {
+			if stat, _ := os.ReadFile(name); !strings.Contains(string(stat), ") T ") {
+				return fmt.Errorf("a thread has not stopped yet: %s", stat)
+			}
+		}
 		if c.ask(forA(outsideName)) == noAnswer {
 			return errors.New("no query passes the stalled daemon")
 		}
 		return nil
 	})
-	if got := c.ask(forA("app")); got != noAnswer {
-		t.Errorf("while the daemon is stalled, app leads to %s", table.named(got))
+	var asking sync.WaitGroup
+	for _, name := range words("app App APP.front") {
+		asking.Go(func() {
+			if got := c.ask(forA(name)); got != noAnswer {
+				t.Errorf("while the daemon is stalled, %s leads to %s", name, table.named(got))
+			}
+		})
 	}
+	asking.Wait()
 	return pid
 }
 

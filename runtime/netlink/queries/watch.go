@@ -1,6 +1,7 @@
 package queries
 
 import (
+	"bytes"
 	"errors"
 	"net/netip"
 	"slices"
@@ -28,7 +29,7 @@ const waiting, recent = 1, 2
 
 func key(k uint32) nft.Expr { return nft.Mark(nft.R0, k) }
 
-// asksFor matches the UDP queries for a name in lower case.
+// asksFor matches the UDP queries for a name in lower case, in whichever case they spell it.
 func asksFor(name string) nft.Expr {
 	const registerSize = 16
 	var wire []byte
@@ -39,7 +40,14 @@ func asksFor(name string) nft.Expr {
 	match := nft.Proto(unix.IPPROTO_UDP)
 	offset := uint32(8 + 12) // behind the headers of UDP and DNS
 	for part := range slices.Chunk(wire, registerSize) {
-		match = nft.Seq(match, nft.Transport(offset, uint32(len(part)), nft.R0), nft.Is(nft.R0, part...))
+		mask := bytes.Repeat([]byte{0xff}, len(part))
+		for i, c := range part {
+			if 'a' <= c && c <= 'z' { // no length of a label is that large
+				mask[i] &^= 'a' - 'A'
+				part[i] &= mask[i]
+			}
+		}
+		match = nft.Seq(match, nft.Transport(offset, uint32(len(part)), nft.R0), nft.Mask(nft.R0, mask...), nft.Is(nft.R0, part...))
 		offset += registerSize
 	}
 	return match
