@@ -46,6 +46,7 @@ type stranded struct {
 
 	mu    sync.Mutex
 	taken map[string]dockerd.Failure // by ID
+	fresh sync.Map                   // the IDs of those that only wait for their first attempt
 }
 
 func newStranded(st *store.Store, drivers []string, log *slog.Logger) *stranded {
@@ -126,6 +127,7 @@ func (s *stranded) round(ctx context.Context, engine starter) error {
 	for _, f := range list {
 		if _, taken := had[f.ID]; !taken {
 			s.log.Info("starting a container that Docker could not restart without weave", "container", f.Name)
+			s.fresh.Store(f.ID, true)
 			s.keep(f)
 		}
 		delete(had, f.ID)
@@ -143,6 +145,7 @@ func (s *stranded) round(ctx context.Context, engine starter) error {
 			s.log.Warn("a container needs another that is stopped; start both with 'docker start'", "container", f.Name, "err", err)
 			s.drop(f.ID)
 		default:
+			s.fresh.Delete(f.ID)
 			if f.Error = strings.Replace(err.Error(), f.ID, f.Name, 1); s.keep(f) {
 				s.log.Warn("cannot start a container with a restart policy; trying again", "container", f.Name, "err", err)
 			}
@@ -171,6 +174,7 @@ func (s *stranded) drop(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.taken, id)
+	s.fresh.Delete(id)
 	s.store.Keep(store.Save{Key: strandedPrefix + id})
 }
 
@@ -180,9 +184,12 @@ func (s *stranded) list() map[string]dockerd.Failure {
 	return maps.Clone(s.taken)
 }
 
-// problems describes the containers that have yet to start.
+// problems describes the containers that weave could not start either.
 func (s *stranded) problems() (texts []string) {
-	for _, f := range s.list() {
+	for id, f := range s.list() {
+		if _, fresh := s.fresh.Load(id); fresh {
+			continue
+		}
 		texts = append(texts, fmt.Sprintf("the container %s is down, and weave keeps trying to start it: %s; correct that, "+
 			"or end the attempts with 'docker update --restart no %[1]s'", f.Name, f.Error))
 	}

@@ -96,6 +96,30 @@ func TestStrandedAreRetried(t *testing.T) {
 	round(open(), "", 0)
 }
 
+// hooked calls a function before each start.
+type hooked struct {
+	*givenUp
+	before func()
+}
+
+func (h hooked) Start(ctx context.Context, ref string) error {
+	h.before()
+	return h.givenUp.Start(ctx, ref)
+}
+
+// A container that only waits for its turn, as after a boot, is no problem.
+func TestWaitingIsNoProblem(t *testing.T) {
+	s := strandedOf(t)()
+	d := &givenUp{}
+	d.fail("db", "remote: "+errStartsAlone.Error())
+	d.fail("web", "remote: "+errStartsAlone.Error())
+	var problems []string
+	err := s.round(t.Context(), hooked{d, func() { problems = append(problems, s.problems()...) }})
+	if err != nil || len(d.started) != 2 || problems != nil {
+		t.Errorf("%v: started %q with the problems %q, want both without any", err, d.started, problems)
+	}
+}
+
 // A refusal of the driver leads to a start, although Docker stays connected and records the failure later.
 func TestStrandedAfterRefusal(t *testing.T) {
 	s, d := strandedOf(t)(), &givenUp{}
