@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"path"
 	"reflect"
 	"slices"
 	"sync"
@@ -208,9 +207,9 @@ func (d *Part) auditOne(c runtime.Container, networks []runtime.EngineNetwork) (
 			problems = append(problems, notConnected(c.Name, n.Name, e.Aliases, "Docker could not connect and will need for its next start"))
 		case listed && !d.handedOver(e.ID) && !d.Withdrawals.Withdrawn(e.ID):
 			problems = append(problems, fmt.Sprintf("the container %s has no interface in its network %s; run 'docker restart %[1]s'", c.Name, n.Name))
-		case listed && c.OwnsNetwork(n.Name) && lacksServiceName(c):
+		case listed && now[n.Name].lacksService(c, e):
 			problems = append(problems, fmt.Sprintf("the container %s is in its network %s without the name of its service %s; "+
-				"run 'docker compose up -d --force-recreate --no-deps %s' in its project", c.Name, n.Name, c.Service(), path.Base(c.Service())))
+				"run 'docker compose up -d --force-recreate --no-deps %s' in its project", c.Name, n.Name, c.Service(), serviceOf(c)))
 		}
 	}
 	if len(now) > 0 && !reflect.DeepEqual(was, now) {
@@ -218,12 +217,6 @@ func (d *Part) auditOne(c runtime.Container, networks []runtime.EngineNetwork) (
 		d.Store.KeepJSON(membershipsPrefix+c.ID, now)
 	}
 	return problems
-}
-
-// lacksServiceName reports whether a container of Compose has its service's name in no network. A disconnection removes its aliases.
-func lacksServiceName(c runtime.Container) bool {
-	named := func(e runtime.Endpoint) bool { return slices.Contains(e.Aliases, path.Base(c.Service())) }
-	return c.ReplicaOf() != "" && !slices.ContainsFunc(c.Endpoints, named)
 }
 
 // handedOver reports whether an endpoint has an interface, and Docker has taken it.

@@ -3,6 +3,7 @@ package docker
 import (
 	"fmt"
 	"net/netip"
+	"path"
 	"slices"
 	"strings"
 
@@ -34,7 +35,13 @@ func (all memberships) update(c runtime.Container, networks []runtime.EngineNetw
 		case !listed:
 			others = append(others, n)
 		case e.ID != "": // otherwise its `network connect` has failed
-			all[n.Name] = membership{Run: run, Aliases: e.Aliases, Subnets: prefixesOf(n)}
+			m := membership{Run: run, Aliases: e.Aliases, Subnets: prefixesOf(n)}
+			service := serviceOf(c)
+			given := service != "" && c.NetworkMode == n.Name || slices.Contains(all[n.Name].Aliases, service)
+			if given && !slices.Contains(m.Aliases, service) {
+				m.Aliases = append(slices.Clip(m.Aliases), service)
+			}
+			all[n.Name] = m
 		}
 	}
 	for _, n := range others {
@@ -47,6 +54,19 @@ func (all memberships) update(c runtime.Container, networks []runtime.EngineNetw
 			all[n.Name] = m
 		}
 	}
+}
+
+// serviceOf returns the alias that Compose gives a container in each of its networks, or "".
+func serviceOf(c runtime.Container) string {
+	if c.ReplicaOf() == "" {
+		return ""
+	}
+	return path.Base(c.Service())
+}
+
+// lacksService reports whether a container was connected again without the name of its service.
+func (m membership) lacksService(c runtime.Container, e runtime.Endpoint) bool {
+	return slices.Contains(m.Aliases, serviceOf(c)) && !slices.Contains(e.Aliases, serviceOf(c))
 }
 
 // infer returns a membership that was never recorded. It reports whether the container was created in the
