@@ -43,6 +43,7 @@ func TestDockerDamagedAttachments(t *testing.T) {
 		bad(t, ping("ethwe0", vault), "")
 	})
 	t.Run("interface, address and route", func(t *testing.T) {
+		good(t, m.Docker(words("run -d --stop-signal KILL --name sidecar --net container:route %s", lab.ImageName)...))
 		good(t, m.Docker(words("exec interface ip link set ethwe0 down")...))
 		good(t, m.Docker(words("exec address ip addr flush dev ethwe0")...))
 		good(t, m.Docker(words("exec route ip route del 10.32.0.0/12")...))
@@ -50,6 +51,7 @@ func TestDockerDamagedAttachments(t *testing.T) {
 		for _, name := range words("interface address route") {
 			good(t, ping("ethwe0", name))
 		}
+		good(t, m.Docker(words("exec sidecar ping -c1 -W5 guest")...))
 	})
 	t.Run("name", func(t *testing.T) {
 		writeOn(t, m, "/run/compose.yaml", fmt.Sprintf("name: shop\nservices: {db: {image: %s, stop_signal: KILL}}\n"+
@@ -58,9 +60,10 @@ func TestDockerDamagedAttachments(t *testing.T) {
 			return m.RunEnv([]string{"DOCKER_HOST=unix:///run/docker.sock"}, "", words("docker-compose -f /run/compose.yaml %s", args)...)
 		}
 		good(t, compose("up -d"))
+		good(t, m.Docker(words("network connect weave shop-db-1")...)) // Compose has not named it there
 		good(t, m.Docker(words("network disconnect shop_default shop-db-1")...))
 		good(t, m.Docker(words("network connect shop_default shop-db-1")...))
-		problem := prints(t, "^the container shop-db-1 .* without the name of its service shop/db.*$", m.Weave, interfaceProblems...)
+		problem := prints(t, "^the container shop-db-1 is in its network shop_default without the name of its service shop/db.*$", m.Weave, interfaceProblems...)
 		good(t, compose(regexp.MustCompile("run 'docker compose ([^']+)'").FindStringSubmatch(problem)[1]))
 		prints(t, "^$", m.Weave, interfaceProblems...)
 		prints(t, `^\d`, m.Weave, "dns-lookup", "db.shop_default")

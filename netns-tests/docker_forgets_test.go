@@ -187,7 +187,7 @@ func TestDockerCutOff(t *testing.T) {
 	good(t, m.Docker(words("exec deleted ip link del ethwe0")...))
 	good(t, m.Docker(words("exec flushed ip addr flush dev ethwe")...))
 	good(t, m.Docker(words("run -d --name mistyped --net none -e WEAVE_CIDR=10.2.1 %s", lab.ImageName)...))
-	prints(t, `mistyped runs without the default network: .*10\.2\.1`, m.Weave, interfaceProblems...)
+	prints(t, `mistyped runs without the default network: .*10\.2\.1.*create it again`, m.Weave, interfaceProblems...)
 	good(t, m.Docker("rm", "-f", "mistyped"))
 	repairs(t, h, "^.* deleted is cut off from the network front.*\n.* down is cut off.*\n.* flushed is cut off.*$")
 	findsByName(t, m, "deleted", "db")

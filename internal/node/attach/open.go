@@ -101,7 +101,7 @@ func (ps *Parts) openWithdrawals(_ context.Context, p *part.Part) error {
 	ps.Withdrawals = openWithdrawals(WithdrawalsConfig{
 		Cfg: ps.Cfg, Store: ps.Store, Records: ps.inventory.Records, Ports: ps.wiring.Ports, Networks: ps.addresses.Networks,
 		Engines: ps.inventory.Engines, Addresses: ps.addresses.Allocator, Subnets: ps.addresses.Subnets, Names: ps.names.Server,
-		Ways: ps.Ways, Releaser: ps.Releaser, Directory: ps.addresses.Members.Directory, Log: ps.Log,
+		Ways: ps.Ways, Releaser: ps.Releaser, Directory: ps.addresses.Members.Directory, Residents: ps.inventory.Residents, Log: ps.Log,
 	})
 	p.Reset = func(ctx context.Context) error {
 		ps.Withdrawals.NoteReset(ctx)

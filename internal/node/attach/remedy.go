@@ -40,7 +40,7 @@ func (l *Withdrawals) remedy(w *withdrawal) string {
 	case e.ID == "" && r.Engine == "":
 		return "run 'weave attach " + r.Name + "'"
 	case e.ID == "" || l.hasNetwork(w) && (!repeats || w.Reset && !l.addressTaken(w)):
-		return "run " + l.Engines.RestartCommand(r.Engine, r.Name)
+		return "run " + l.Engines.RestartCommand(r.Engine, r.Name, l.Residents.In(w.Port.Target))
 	case fixed && l.hasNetwork(w):
 		return replaceFixed(r.Name) + textSharedNames
 	case downCommand(r) != "":

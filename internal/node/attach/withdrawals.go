@@ -26,6 +26,7 @@ type WithdrawalsConfig struct {
 	Cfg       config.Config
 	Store     *store.Store
 	Records   *inventory.Records
+	Residents *inventory.Residents
 	Ports     *ports.Ports
 	Networks  *ports.Networks
 	Engines   inventory.Engines

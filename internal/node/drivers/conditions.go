@@ -76,13 +76,16 @@ func (w *Watcher) note(ctx context.Context, c runtime.Container, all bool, resul
 	}
 	remedy := "weave then attaches it"
 	if !errors.Is(result, api.ErrUnenforced) { // if only the policy is in the way, each round makes an attempt
-		remedy = "weave keeps trying; to try at once, run " + w.Engines.RestartCommand(c.Engine, c.Name)
+		remedy = "weave keeps trying; to try at once, run " + w.Engines.RestartCommand(c.Engine, c.Name, w.Residents.In(next.namespace))
 		next.due = now.Add(min(now.Sub(next.since)/4, retryMax))
+	}
+	if _, _, err := w.desiredRecord(c, all); err != nil {
+		remedy = "create it again with the right settings"
 	}
 	if next.lack != "" {
 		next.text = fmt.Sprintf("the container %s runs without %s: %v; %s", c.Name, next.lack, result, remedy)
 	} else if again { // the first failure may come from a container or an engine that is stopping
-		next.text = fmt.Sprintf("the container %s may lack its networks or names: %v", cmp.Or(c.Name, c.ID), result)
+		next.text = fmt.Sprintf("the container %s may lack its networks or names: %v; %s", cmp.Or(c.Name, c.ID), result, remedy)
 	}
 	w.conditions.failed.Store(c.ID, next)
 }
@@ -208,5 +211,5 @@ func (w *Watcher) brokenInterfaces() (problems []problem) {
 
 func (w *Watcher) describeBroken(p ports.Port, r inventory.Record) string {
 	return fmt.Sprintf("the container %s is cut off from the network %s, because %s is gone, down, or without its addresses or its route; run %s",
-		r.Name, w.Networks.NameOf(p.Segment), p.Name(), w.Engines.RestartCommand(r.Engine, r.Name))
+		r.Name, w.Networks.NameOf(p.Segment), p.Name(), w.Engines.RestartCommand(r.Engine, r.Name, w.Residents.In(p.Target)))
 }

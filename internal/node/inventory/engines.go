@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/internal/api/left"
 	"weave.example/weave/internal/node/config"
 	"weave.example/weave/internal/util/failure"
 )
@@ -54,12 +56,20 @@ func (all Engines) Of(name string) *Engine {
 // Leasing returns the engine that reveals its containers late, or nil.
 func (all Engines) Leasing() *Engine { return all.find(func(e *Engine) bool { return e.Leases }) }
 
-// RestartCommand tells the user how to restart a container.
-func (all Engines) RestartCommand(engine, name string) string {
-	if e := all.Of(engine); e != nil {
-		return "'" + e.Name + " restart " + name + "'"
+// RestartCommand returns the quoted command that restarts a container. It then restarts those residents of its namespace that would stay
+// behind in it.
+func (all Engines) RestartCommand(engine, name string, residents []left.Resident) string {
+	e := all.Of(engine)
+	if e == nil {
+		return "its engine's command to restart it"
 	}
-	return "its engine's command to restart it"
+	words := []string{e.Name, "restart", name}
+	for _, r := range residents {
+		if r.Joins && r.InfraID == "" && r.Name != name {
+			words = append(words, r.Name)
+		}
+	}
+	return "'" + strings.Join(words, " ") + "'"
 }
 
 // Describe adds the engines and their problems to the host's description. An engine that was not requested by name is a problem only while
