@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -529,15 +527,10 @@ func (s *projectSite) waitsForStalledDaemon(t *testing.T, table *projectTable) i
 		return nil
 	})
 	pid := listenerOf(t, s.near.Path("/run/weave/weave-api.sock"))
-	must(t, unix.Kill(pid, unix.SIGSTOP))
-	defer func() { must(t, unix.Kill(pid, unix.SIGCONT)) }()
+	resume, err := lab.StallProcess(pid)
+	must(t, err)
+	defer resume()
 	eventually(t, soon, func() error {
-		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid)) // the pattern is valid
-		for _, name := range threads {
-			if stat, _ := os.ReadFile(name); !strings.Contains(string(stat), ") T ") {
-				return fmt.Errorf("a thread has not stopped yet: %s", stat)
-			}
-		}
 		if c.ask(forA(outsideName)) == noAnswer {
 			return errors.New("no query passes the stalled daemon")
 		}
