@@ -88,6 +88,25 @@ func TestDockerDisconnectsDuringRepair(t *testing.T) {
 	good(t, m.Docker("exec", "web", "ping", "-c1", "-W5", "db"))
 }
 
+// The same holds if the previous daemon has stopped before Docker revealed the interface's container.
+func TestDockerDisconnectsUnknownContainer(t *testing.T) {
+	area.In(t, area.Docker)
+	t.Parallel()
+	m := dockers(t, 1)[0]
+	good(t, m.Weave("stop"))
+	gate := newJoinGate(t, m)
+	good(t, m.Weave("launch", "--plugin-mesh-socket", gatedSocket))
+	good(t, m.Docker("network", "create", "--driver", "weavemesh", "shop"))
+	good(t, m.Docker("run", "-d", "--stop-signal", "KILL", "--name", "web", "--net", "shop", lab.ImageName))
+	gate.restart(t, "web", func() { good(t, m.Weave("stop")) })
+	good(t, m.Docker("network", "disconnect", "shop", "web"))
+	returned := good(t, m.Run("sh", "-c", returnedInterfaces))
+	pid := good(t, m.Docker("inspect", "-f", "{{.State.Pid}}", "web"))
+	good(t, m.Run("ip", "link", "set", returned, "netns", pid, "name", "ethwe0"))
+	good(t, m.Weave("launch", "--plugin-mesh-socket", gatedSocket))
+	prints(t, `^$`, m.Docker, "exec", "web", "sh", "-c", "grep ethwe /proc/net/dev || true")
+}
+
 // returnedInterfaces is a command that lists the containers' interfaces that are in the host's namespace.
 const returnedInterfaces = "ip -o link show type veth | grep -v ' master ' | grep -o 'vethwe[^:@]*' || true"
 

@@ -128,13 +128,13 @@ func (w wiring) DeleteEndpoint(_ context.Context, _, id string) error {
 	return w.Releaser.Release(w.ctx, id)
 }
 
-// releaseAbandoned releases those of an earlier daemon's endpoints that are in no container, and that dockerd has deleted meanwhile.
+// releaseAbandoned releases those of an earlier daemon's endpoints that are in no known container, and that dockerd has deleted meanwhile.
 // Their containers need the addresses for the next start. Docker may have returned an interface to the host until this daemon took the
 // driver's socket.
 func (d *Part) releaseAbandoned(ctx context.Context, inherited []ports.Port) {
 	for _, p := range inherited {
 		e := p.Endpoint
-		if e.Driver != ports.Docker || d.handedOver(e.ID) && p.FreeEnd() == "" {
+		if e.Driver != ports.Docker || d.handedOver(e.ID) && p.FreeEnd() == "" && !p.Starting() {
 			continue
 		}
 		if _, err := d.client.Preview(ctx, e.Network, e.ID); errors.Is(err, runtime.ErrNoContainer) {
