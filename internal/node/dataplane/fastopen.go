@@ -101,7 +101,7 @@ func (ps *Parts) checkEncryption(method, why string) {
 	}
 }
 
-// openWireGuard creates the kernel's WireGuard device, or returns the reason why there is none.
+// openWireGuard creates the kernel's WireGuard device. On failure it returns nil and the cause.
 func (ps *Parts) openWireGuard() (device *wireguard.Device, why string) {
 	switch {
 	case !ps.Sessions.Sealed():
