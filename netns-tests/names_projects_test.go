@@ -504,47 +504,31 @@ func (s *projectSite) keepsProjectsApart(t *testing.T) {
 	table.holds(t, "removed", projectRow{"q-app-1", "db db.weave.local", ""}, projectRow{"q-tool-1", "db", ""})
 
 	// The engine would answer with the containers of both projects.
-	apart := []projectRow{{"p-app-1", "queue queue.front", ""}, {"p-app-1", "app app.front", "p-app-1"}, {"q-app-1", "app app.front", "q-app-1"}}
-	s.waitsForStalledDaemon(t, table)
+	apart := []projectRow{{"p-app-1", "queue queue.front", ""}, {"p-app-1", "app app.front", "p-app-1"}, {"q-app-1", "app APP.front", "q-app-1"}}
+	s.keepsApartWhileStalled(t, table, apart...)
 	good(t, s.near.weave("stop"))
 	table.holds(t, "after a stop", apart...)
 
 	good(t, s.near.weave("launch", "--resume", "--no-restart"))
 	table.holds(t, "after a start", apart...)
-	pid := s.waitsForStalledDaemon(t, table)
+	pid := s.keepsApartWhileStalled(t, table, apart...)
 	must(t, unix.Kill(pid, unix.SIGKILL))
 	table.holds(t, "after a crash", apart...)
 }
 
-// waitsForStalledDaemon checks that the engine gets a container's queries while the daemon is stalled, except those for a service of both
-// projects. It returns the daemon's process ID.
-func (s *projectSite) waitsForStalledDaemon(t *testing.T, table *projectTable) int {
-	c := table.askers["q-app-1"]
-	eventually(t, soon, func() error {
-		if rules := system(t, c.NS, "nft", "list", "ruleset"); !strings.Contains(rules, "0x341505000") { // the name APP in a query
-			return fmt.Errorf("app is not pinned:\n%s", rules)
-		}
-		return nil
-	})
+// keepsApartWhileStalled checks some rows while the daemon is stalled, and that outside names resolve. It returns the daemon's process ID.
+func (s *projectSite) keepsApartWhileStalled(t *testing.T, table *projectTable, rows ...projectRow) int {
 	pid := listenerOf(t, s.near.Path("/run/weave/weave-api.sock"))
 	resume, err := lab.StallProcess(pid)
 	must(t, err)
 	defer resume()
 	eventually(t, soon, func() error {
-		if c.ask(forA(outsideName)) == noAnswer {
+		if table.askers["q-app-1"].ask(forA(outsideName)) == noAnswer {
 			return errors.New("no query passes the stalled daemon")
 		}
 		return nil
 	})
-	var asking sync.WaitGroup
-	for _, name := range words("app App APP.front") {
-		asking.Go(func() {
-			if got := c.ask(forA(name)); got != noAnswer {
-				t.Errorf("while the daemon is stalled, %s leads to %s", name, table.named(got))
-			}
-		})
-	}
-	asking.Wait()
+	table.holds(t, "during a stall", rows...)
 	return pid
 }
 

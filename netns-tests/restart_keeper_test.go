@@ -260,6 +260,36 @@ func TestKeeperLetsGo(t *testing.T) {
 	})
 }
 
+// While the daemon is stalled, the keeper denies the domain and passes other queries. It stops when the daemon continues.
+func TestKeeperStandsInForStalledDaemon(t *testing.T) {
+	area.In(t, area.Long)
+	t.Parallel()
+	eachKept(t, func(t *testing.T, k *kept) {
+		keeper := k.keeper(0)
+		files := countOpen(keeper, "socket:")
+		resume, err := lab.StallProcess(listenerOf(t, filepath.Join(k.runDir, "weave-api.sock")))
+		must(t, err)
+		defer resume()
+		began := time.Now()
+		if m := k.answer(k.ask()); m.Rcode != keptDenial || time.Since(began) < 2*time.Second {
+			t.Errorf("the first query, after %v: %v", time.Since(began), m)
+		}
+		for name, want := range map[string]int{"example.com.": keptDenial, "db.weave.local.": mdns.RcodeNameError, "A.b.WEAVE.local.": mdns.RcodeNameError} {
+			if m, err := query(k.web.NS, "udp", keptServer, name, mdns.TypeA); err != nil || m.Rcode != want {
+				t.Errorf("%s: %v, %v; want the code %d", name, m, err, want)
+			}
+		}
+		resume()
+		k.works()
+		if gap, err := k.web.NameGap(keptServer, "db.weave.local", time.Second, settle, func() error { return nil }); err != nil {
+			t.Errorf("names after the stall: %v, %v", gap, err)
+		}
+		if n := countOpen(keeper, "socket:"); n != files {
+			t.Errorf("the keeper has %d sockets, and had %d", n, files)
+		}
+	})
+}
+
 // The daemon replaces a keeper that is killed or stalled. So does the next daemon.
 func TestKeeperIsReplaced(t *testing.T) {
 	area.In(t, area.Long)

@@ -107,7 +107,7 @@ func (l *Server) Intercept(id runtime.Identity, open func() ([]*os.File, error),
 	}, nil
 }
 
-// openQueue takes the namespace's queue from the previous daemon's keeper, or else calls open. It watches the queue.
+// openQueue takes the namespace's queue from the previous daemon's keeper, or else calls open.
 func (x *interception) openQueue(open func() ([]*os.File, error)) (err error) {
 	key := keeper.Key{Namespace: x.id, Kind: keeper.Queries}
 	left, inherited := x.Keeper.Take(key)
@@ -116,22 +116,15 @@ func (x *interception) openQueue(open func() ([]*os.File, error)) (err error) {
 	} else if x.files, err = open(); err != nil {
 		return err
 	}
-	if x.queue, err = queries.New(x.files); err != nil {
+	x.queue, err = queries.New(x.files)
+	if err == nil && left.Watched {
+		err = x.queue.Unwatch()
+	}
+	if err != nil {
 		queries.Close(x.files)
 		return err
 	}
-	switch {
-	case left.Watched:
-		x.queue.Resume()
-	case inherited:
-		err = x.queue.Rewatch()
-	default:
-		err = x.queue.Watch()
-	}
-	if err != nil {
-		x.Log.Debug("cannot watch a container's DNS queue; its queries will block if the daemon stalls", "container", x.client.Addr(), "err", err)
-	}
-	x.kept = keeper.Item{Key: key, Domain: string(x.Cfg.Domain), Watched: err == nil, Pinned: left.Pinned, FDs: rootless.Descriptors(x.files)}
+	x.kept = keeper.Item{Key: key, Domain: string(x.Cfg.Domain), Pinned: left.Pinned, FDs: rootless.Descriptors(x.files)}
 	return nil
 }
 

@@ -29,18 +29,7 @@
 //
 // Further rules take answers and diverted connections past the namespace's own firewall; see deliver.go.
 //
-// A reader that is stalled would block all queries. Watch therefore adds rules that note the first unread query. The reader clears the note
-// with a packet of its own. If the note gets two seconds old, queries pass, except those for the names of Pin.
-// An idle reader sends nothing:
-//
-//	chain output { th dport 53 jump watch; ... }
-//	chain watch {
-//		meta mark 0x77650035 udp sport 0 goto read
-//		PINNED  return
-//		QUERY  1 @unread  2 != @unread  accept
-//		QUERY  1 != @unread  update @unread { 2 timeout 2s }  add @unread { 1 }
-//	}
-//	chain read { delete @unread { 1 }; drop }
+// A stalled reader blocks all queries, unless another process reads a copy of its files.
 //
 // Open and Listen return files, which may be passed to another process. The files keep the namespace alive. When they are closed, however
 // that happens, the kernel removes their table. Before Linux 5.12 the tables stay, without effect.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -90,20 +89,27 @@ type Queue struct {
 	file    *os.File
 	answers []*os.File // raw sockets for IPv4 and IPv6
 	buf     []byte
-
-	watched bool
-	signing atomic.Bool // a sign is about to be sent
 }
+
+// Socket is the index of the file from Open that is readable while a query waits.
+const Socket = 1
 
 // New returns the Queue of the files from Open. It does not close them.
 func New(files []*os.File) (*Queue, error) {
 	if len(files) < 3 {
 		return nil, fmt.Errorf("a queue of queries has three files or more, not %d", len(files))
 	}
-	if err := control(files[1], makeRoom); err != nil {
+	if err := control(files[Socket], makeRoom); err != nil {
 		return nil, err
 	}
-	return &Queue{owner: files[0], file: files[1], answers: files[2:], buf: make([]byte, 2*maxQuery)}, files[1].SetReadDeadline(time.Time{})
+	return &Queue{owner: files[0], file: files[Socket], answers: files[2:], buf: make([]byte, 2*maxQuery)}, files[Socket].SetReadDeadline(time.Time{})
+}
+
+// Unwatch removes the rules by which the files' earlier reader let queries pass unless it gave signs of life.
+func (q *Queue) Unwatch() error {
+	b := table.Batch()
+	b.FlushChain("watch")
+	return nft.CommitAs(q.owner, b)
 }
 
 // Query is a UDP query, or the first packet of a connection.
@@ -122,7 +128,6 @@ func (q *Queue) Read() (Query, error) {
 		if err != nil {
 			return Query{}, err
 		}
-		q.sign()
 		m, packet, ok := parseMessage(q.buf[:n])
 		if !ok { // the error for a verdict on a packet that the kernel has flushed
 			continue

@@ -1,7 +1,7 @@
 // Package keeper carries the daemon's files in containers' namespaces over a restart or a crash.
 //
 // A keeper is a small process that each daemon starts with its first item. It gets a copy of each Item as the daemon opens it, and
-// reads none of them while the daemon runs. That has three effects when the daemon ends, however it does:
+// reads none of them while the daemon does. That has three effects when the daemon ends, however it does:
 //
 //   - The daemon ends at once. The kernel takes some 10 ms to close the last copy of a netfilter socket, and closes a dying process's in turn.
 //   - The next daemon takes the files, and need not enter any namespace before it forwards frames and answers names.
@@ -23,6 +23,9 @@
 //     It also answers the names in Item.Pinned.
 //   - It follows the sysctls of IP forwarding for runtime.TransitRules, because no rule can read them.
 //   - It holds the file of Senders while the host has a kernel path, because the kernel deletes a table with its owner.
+//
+// While the daemon is stalled, the keeper treats queries in the same way, so that other names still resolve (standby.go). It notices a stall
+// by peeking at the queues, which costs nothing while they are empty.
 //
 // A keeper must never get session keys, because a stale counter would repeat a nonce.
 //

@@ -37,9 +37,6 @@ func (h *holder) read(limit int) {
 	if err != nil {
 		return
 	}
-	if h.Watched {
-		q.Resume()
-	}
 	h.queue = q
 	h.reading.Go(func() {
 		for m, err := q.Read(); err == nil; m, err = q.Read() {

@@ -52,7 +52,7 @@ type Item struct {
 	Key
 	Suffixes []string `json:",omitempty"` // of Queries: for dns.MayClaim
 	Domain   string   `json:",omitempty"` // of Queries: its names must not reach other servers
-	Watched  bool     `json:",omitempty"` // of Queries: see queries.Queue.Watch. A release that changes those rules must rename the field
+	Watched  bool     `json:",omitempty"` // of Queries: they need queries.Queue.Unwatch
 
 	// Pinned holds the names of Queries that must not reach the engine's server, with their addresses.
 	Pinned map[string][]netip.Addr `json:",omitempty"`
@@ -109,7 +109,7 @@ var errTruncated = errors.New("descriptors were lost; the limit of open files ma
 
 // receive calls f with each item until the connection ends. f owns the descriptors. receive returns nil if the other side has closed.
 func receive(from *net.UnixConn, f func(Item)) error {
-	const maxText, maxFDs = 64 << 10, 16
+	const maxText, maxFDs = 256 << 10, 16 // by default, Linux sends no longer message
 	text := make([]byte, maxText)
 	oob := make([]byte, unix.CmsgSpace(4*maxFDs))
 	for {

@@ -106,15 +106,21 @@ func acceptOwn(l *net.UnixListener, deadline time.Time) (*net.UnixConn, error) {
 // follow keeps the daemon's items until its connection ends, and returns them by kind.
 func follow(daemon *net.UnixConn) (map[Kind][]Item, error) {
 	defer daemon.Close()
+	standby, err := startStandby()
+	if err != nil {
+		return nil, err
+	}
 	const settleTime = 2 * time.Second
 	tidy := time.AfterFunc(settleTime, resident.GiveBack)
 	defer tidy.Stop()
 	items := map[Key]Item{}
-	err := receive(daemon, func(it Item) {
+	err = receive(daemon, func(it Item) {
 		tidy.Reset(settleTime)
+		standby.remove(items[it.Key])
 		items[it.Key].close()
 		if len(it.FDs) > 0 {
 			items[it.Key] = it
+			standby.add(it)
 			return
 		}
 		delete(items, it.Key)
@@ -122,6 +128,7 @@ func follow(daemon *net.UnixConn) (map[Kind][]Item, error) {
 	})
 	byKind := map[Kind][]Item{}
 	for _, it := range items {
+		standby.remove(it)
 		byKind[it.Kind] = append(byKind[it.Kind], it)
 	}
 	return byKind, err
