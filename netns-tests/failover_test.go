@@ -49,15 +49,24 @@ func TestDockerFailoverPage(t *testing.T) {
 	follow("Fail over", 2)
 	writesArrive(t, two, newPrimary, two)
 
-	// host1 boots as with systemd. Its writer starts with the old primary, and asks for the name at once.
+	// host1 boots as with systemd, but its network comes late. Its writer starts with the old primary, and asks for the name at once.
 	booted := good(t, two.Run("date", "+%s.%N"))
-	must(t, one.Host.Cut(false), one.Boot())
+	must(t, one.Boot())
 	good(t, one.Weave("launch", "--resume"))
 	must(t, one.StartDocker())
+	prints(t, "shop lead nowhere until this host has heard from host2", one.Weave, "status")
+	prints(t, "^f$", sql(one, oldPrimary), "select pg_is_in_recovery()")
+	findsNoPrimary(t, one)
+	good(t, one.Weave("restart"))
+	findsNoPrimary(t, one)
+	must(t, one.Host.Cut(false))
 	follow("When the old host returns", 1)
 	prints(t, "^f$", sql(one, oldPrimary), "select pg_is_in_recovery()") // it would take writes
 	writesArrive(t, two, newPrimary, one, two)
 	names(t, two, oldPrimary, old)
+	good(t, one.Weave("stop")) // Docker's own server knows only the old primary
+	findsNoPrimary(t, one)
+	good(t, one.Weave("launch", "--resume"))
 	if status := good(t, two.Weave("status")); strings.Contains(status, nameless) {
 		t.Errorf("the new primary's host reports:\n%s", status)
 	}
@@ -77,6 +86,24 @@ func TestDockerFailoverPage(t *testing.T) {
 	if status := good(t, one.Weave("status")); strings.Contains(status, nameless) {
 		t.Errorf("after the name has moved back:\n%s", status)
 	}
+
+	// host2 fails while host1's daemon is down. The remedy in the status ends the wait for it.
+	good(t, one.Weave("stop"))
+	must(t, two.Host.Cut(true), two.Crash())
+	good(t, one.Weave("launch", "--resume"))
+	findsNoPrimary(t, one)
+	const remedy = "weave dns-add shop-db-1 -h shop-db-1 --move"
+	prints(t, remedy, one.Weave, "status")
+	good(t, typedOn(one, dir, remedy))
+	writesArrive(t, one, oldPrimary, one)
+	good(t, one.Weave("restart"))
+	writesArrive(t, one, oldPrimary, one)
+}
+
+// findsNoPrimary checks that the name db leads nowhere for the guide's app on m.
+func findsNoPrimary(t *testing.T, m *lab.Machine) {
+	t.Helper()
+	bad(t, m.Inside("shop-app-1", "psql", "-h", "db", "-c", "select 1"), "could not translate host name")
 }
 
 // sql returns a function that runs a statement in a container of PostgreSQL.

@@ -27,6 +27,7 @@ type Choice struct {
 	Holders  []Hosted // the claims that hold a single name, whether they run or not; the first stands for all
 	Reserved bool     // it is their service's name, or was moved to them
 	Between  []string // the services of several projects between which the asker would have to choose
+	Unheard  string   // the hosts that may have taken a single name over; no holder answers meanwhile
 
 	project string // whose name it is
 	moved   bool
@@ -40,6 +41,7 @@ type Choice struct {
 //   - A single name has one holder in each project: the service that it was last moved to, or else the one that is called so, or else the
 //     oldest with the label weave.single that has it as an alias. Nothing else answers, even while the holder is down.
 //   - Any other asker gets no answer if it would have to choose between projects.
+//   - After a start, a single name waits for news from the hosts to which it may have been moved; see Core.Await.
 //
 // Other names lead to all candidates.
 func (v *View) Choose(name string, by Asker, all []Candidate) (c Choice) {
@@ -64,6 +66,7 @@ func (v *View) Choose(name string, by Asker, all []Candidate) (c Choice) {
 	c.project = best.Project
 	c.moved = best.At > 0
 	c.Reserved = best.right == owns
+	c.Unheard = v.unheard(best.Project)
 	rivals := map[string]string{} // a service of each project
 	for _, s := range list {
 		if s.Service == best.Service && s.Move == best.Move && !s.Lost {
@@ -100,6 +103,8 @@ func (c Choice) Reason(name string) string {
 	switch {
 	case c.Between != nil:
 		return messagef("%s is the name of %s", name, strings.Join(c.Between, " and of "))
+	case c.Unheard != "":
+		return messagef("%s may have been moved to %s", name, c.Unheard)
 	case c.Holders == nil:
 		return messagef("%s was moved to a container that no longer has it", name)
 	}

@@ -33,6 +33,7 @@ type Core struct {
 	own    map[string]Claim         // by ID
 	former map[string]Claim         // by service
 	all    map[peer.Name]*statement // the latest of each host, including this one
+	doubts map[string]doubt         // by project
 	gone   []peer.Name
 	peers  map[peer.Name]uint64
 	shown  *View
@@ -44,7 +45,7 @@ type Core struct {
 // New returns a Core without claims.
 func New(cfg Config) *Core {
 	return &Core{
-		cfg: cfg, own: map[string]Claim{}, former: map[string]Claim{}, all: map[peer.Name]*statement{},
+		cfg: cfg, own: map[string]Claim{}, former: map[string]Claim{}, all: map[peer.Name]*statement{}, doubts: map[string]doubt{},
 		log: gossip.New[peer.Name](gossip.Config[*statement]{
 			Name: cfg.Name, Incarnation: cfg.Incarnation, Rand: rand.New(cfg.Rand), HashFactor: 1 << 8, MaxEntries: maxHosts, MaxBytes: 64 << 20,
 			Size: func(s *statement) int { return 64 + len(s.raw) }, Equal: func(a, b *statement) bool { return a.raw == b.raw }, Hurry: true,
@@ -120,13 +121,16 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 	default:
 		panic(fmt.Sprintf("single: unknown input %T", in))
 	}
-	if c.gossip(now, news) || due || c.shown == nil || c.shown.Complete != c.log.Complete() {
+	if c.gossip(now, news) || due || c.shown == nil || c.shown.Complete != c.log.Complete() || len(c.doubts) > 0 {
 		c.learn()
 		c.yield()
 		c.noteMoves()
 		c.state(now)
 		c.gossip(now, gossip.Input[peer.Name, *statement]{Own: c.log.Adopt(c.all, func(peer.Name) bool { return false })})
-		if v := c.view(); !reflect.DeepEqual(v, c.shown) {
+		c.resolve()
+		v := c.view()
+		v.awaited = c.awaited()
+		if !reflect.DeepEqual(v, c.shown) {
 			c.shown = v
 			c.fx.Publish = v.Indexed()
 		}

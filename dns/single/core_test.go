@@ -43,7 +43,7 @@ func newWorld(t rapid.TB) *world {
 	return w
 }
 
-func (w *world) boot(i int) {
+func (w *world) boot(i int, had ...peer.Name) {
 	w.boots++
 	h := w.hosts[i]
 	h.Core = New(Config{Name: nameOf(i), Nickname: fmt.Sprint("host", i), Incarnation: w.boots, Rand: rand.NewPCG(w.boots, 0), Ephemeral: h.ephemeral})
@@ -52,6 +52,7 @@ func (w *world) boot(i int) {
 			w.t.Fatal(err)
 		}
 	}
+	h.Await(had)
 	w.split()
 }
 

@@ -36,7 +36,7 @@ type Choice struct {
 // Choose applies single.View.Choose to the records of a name that an asker sees. Guests also give way to a container of a separate network,
 // fit or not. In the default network, they and the containers of a name that is not single are replicas of each other, as in Weave Net.
 //
-// A single name leads nowhere until the host is Known, because it may have been moved while this host was down.
+// A single name leads nowhere until the host is Known and has no doubt, because it may have been moved while this host was down.
 func (l *Server) Choose(name string, by single.Asker, sees func(netip.Addr) bool) (c Choice) {
 	if l == nil {
 		return c
@@ -55,7 +55,7 @@ func (l *Server) Choose(name string, by single.Asker, sees func(netip.Addr) bool
 		all[i] = l.candidate(o)
 	}
 	c.Choice = l.claims().Choose(l.Short(name), by, all)
-	unsure := c.Single() && !l.Known()
+	unsure := c.Single() && !l.Known() || c.Unheard != ""
 	separate := guests && slices.ContainsFunc(seen, func(o dns.Owned) bool { return !l.isGuest(o) && !l.Shows(0, netip.Addr{}, o.Addr) })
 	given := map[netip.Addr]bool{} // an address may have several holders
 	for i, o := range seen {

@@ -77,6 +77,9 @@ func (cs *Claims) Unname(ctx context.Context, id string) {
 func (cs *Claims) Describe(_ context.Context, d *api.Description) {
 	v := cs.Loop.Claims()
 	d.AddProblems(api.ProblemSingle, v.Problems()...)
+	if cs.Names.Known() { // most doubts end before that
+		d.AddProblems(api.ProblemSingle, v.Doubts()...)
+	}
 	for _, id := range cs.Records.IDs() {
 		c := cs.Records.Container(id)
 		self := []single.Candidate{{ID: id, Service: c.Service()}}

@@ -169,14 +169,15 @@ func (l *Server) look() (all []dns.Input) {
 	}
 	if maps.Equal(now, l.reported) {
 		l.review(time.Now())
-		return all
+	} else {
+		l.reported = now
+		l.seen.note(v, l.carried, time.Now())
+		all = append(all, dns.Reachable{Peers: now})
 	}
-	l.reported = now
-	l.seen.note(v, l.carried, time.Now())
 	if l.Known() {
 		l.savePeers()
 	}
-	return append(all, dns.Reachable{Peers: now})
+	return all
 }
 
 var (

@@ -17,7 +17,7 @@ import (
 const (
 	// awaitPeers limits the wait for other peers' names after the start. It is below the 5 s after which resolvers give up on a server.
 	awaitPeers = 3 * time.Second
-	// keyPeers is the state file's key for the names of the other reachable peers, separated by spaces.
+	// keyPeers is the state file's key for the names of the peers that a start waits for, separated by spaces.
 	keyPeers = "dns/peers"
 )
 
@@ -37,19 +37,28 @@ type start struct {
 // begin loads the peers of the previous run.
 func (l *Server) begin(complete func() bool) {
 	s := &l.start
-	text, saved := l.Store.Get(keyPeers)
+	_, saved := l.Store.Get(keyPeers)
 	s.began, s.complete, s.hadSome = time.Now(), complete, l.Joined && !saved
-	for word := range strings.FieldsSeq(string(text)) {
-		if n, err := peer.ParseName(word); err == nil {
-			s.had = append(s.had, n)
-		}
-	}
+	s.had = savedPeers(l.Store)
 }
 
-// savePeers saves the reachable peers for the next run.
+// savedPeers returns the peers of savePeers.
+func savedPeers(st *store.Store) (all []peer.Name) {
+	text, _ := st.Get(keyPeers)
+	for word := range strings.FieldsSeq(string(text)) {
+		if n, err := peer.ParseName(word); err == nil {
+			all = append(all, n)
+		}
+	}
+	return all
+}
+
+// savePeers saves the peers that the next run must wait for: the reachable ones, and those that single names still wait for.
 func (l *Server) savePeers() {
+	all := slices.AppendSeq(l.claims().Awaited(), maps.Keys(l.reported))
+	slices.SortFunc(all, peer.Name.Compare)
 	text := []byte{' '} // not nil, which would delete the key
-	for _, n := range slices.SortedFunc(maps.Keys(l.reported), peer.Name.Compare) {
+	for _, n := range slices.Compact(all) {
 		if n != l.Name {
 			text = append(text, n.String()+" "...)
 		}

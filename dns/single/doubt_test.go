@@ -1,0 +1,68 @@
+package single
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"weave.example/weave/peer"
+)
+
+// restart boots a host on the given sides. It had reached the listed hosts.
+func (w *world) restart(i int, had []int, sides ...int) {
+	for j, side := range sides {
+		w.hosts[j].side = side
+	}
+	var names []peer.Name
+	for _, j := range had {
+		names = append(names, nameOf(j))
+	}
+	w.boot(i, names...)
+	w.settle()
+}
+
+// A host that starts without the replica's host does not give the primary, until it has news or the user decides.
+func TestDoubt(t *testing.T) {
+	replica := Claim{ID: "r", Name: "shop-replica-1", Service: "shop/replica", Networks: []string{"back"}, Volume: true}
+	blog := Claim{ID: "b", Name: "blog-db-1", Service: "blog/db", Networks: []string{"back"}, Volume: true}
+	for name, c := range map[string]struct {
+		had  []int
+		then func(w *world)
+		want string // the host that shop's db waits for
+	}{
+		"alone":                         {had: []int{1, 2}, want: "host1"},
+		"with a host that was down too": {had: []int{1, 2}, then: func(w *world) { w.split(0, 1, 0) }, want: "host1"},
+		"the replica went down first":   {had: []int{2}},
+		"the replica's host answers":    {had: []int{1, 2}, then: func(w *world) { w.split(0, 0, 2) }},
+		"that host is removed":          {had: []int{1, 2}, then: func(w *world) { w.step(0, Gone{[]peer.Name{nameOf(1)}}) }},
+		"the user decides":              {had: []int{1, 2}, then: func(w *world) { w.step(0, Take{db("d"), "shop-db-1"}) }},
+		"a move in another project":     {had: []int{1, 2}, then: func(w *world) { w.step(0, Take{blog, "blog-db-1"}) }, want: "host1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			w.starts(0, db("d"), true)
+			w.step(0, Runs{ID: "d", Running: true})
+			w.starts(0, blog, true)
+			w.starts(1, replica, true)
+			w.settle()
+			w.restart(0, c.had, 0, 1, 2)
+			if c.then != nil {
+				c.then(w)
+				w.settle()
+			}
+			v := w.hosts[0].shown.Indexed()
+			for project, want := range map[string]string{"shop": c.want, "blog": ""} {
+				if got := v.Choose("db", Asker{Project: project, Networks: []string{"back"}}, nil).Unheard; got != want {
+					t.Errorf("db of %s waits for %q, want %q", project, got, want)
+				}
+			}
+			waits := c.want != ""
+			if text := strings.Join(v.Doubts(), "\n"); strings.Contains(text, "on host0: weave dns-add shop-db-1 -h shop-db-1 --move") != waits {
+				t.Errorf("the problems are %q", text)
+			}
+			if slices.Contains(v.Awaited(), nameOf(1)) != waits {
+				t.Errorf("the next run awaits %v", v.Awaited())
+			}
+		})
+	}
+}
