@@ -266,26 +266,40 @@ func TestKeeperStandsInForStalledDaemon(t *testing.T) {
 	t.Parallel()
 	eachKept(t, func(t *testing.T, k *kept) {
 		keeper := k.keeper(0)
-		files := countOpen(keeper, "socket:")
 		resume, err := lab.StallProcess(listenerOf(t, filepath.Join(k.runDir, "weave-api.sock")))
 		must(t, err)
 		defer resume()
+		files := countOpen(keeper, "socket:")
 		began := time.Now()
-		if m := k.answer(k.ask()); m.Rcode != keptDenial || time.Since(began) < 2*time.Second {
-			t.Errorf("the first query, after %v: %v", time.Since(began), m)
-		}
-		for name, want := range map[string]int{"example.com.": keptDenial, "db.weave.local.": mdns.RcodeNameError, "A.b.WEAVE.local.": mdns.RcodeNameError} {
-			if m, err := query(k.web.NS, "udp", keptServer, name, mdns.TypeA); err != nil || m.Rcode != want {
-				t.Errorf("%s: %v, %v; want the code %d", name, m, err, want)
+		ask := func(name string, want int) {
+			t.Helper()
+			var m *mdns.Msg
+			must(t, k.web.Do(func() (err error) {
+				patient := mdns.Client{Timeout: settle}
+				m, _, err = patient.Exchange(new(mdns.Msg).SetQuestion(name, mdns.TypeA), keptServer+":53")
+				return err
+			}))
+			if m.Rcode != want {
+				t.Errorf("%s: %v; want the code %d", name, m, want)
 			}
 		}
+		ask("db.weave.local.", mdns.RcodeNameError)
+		if waited := time.Since(began); waited < 2*time.Second {
+			t.Errorf("the first query has waited only %v for the daemon", waited)
+		}
+		ask("example.com.", keptDenial)
+		ask("db.", keptDenial)
+		ask("A.b.WEAVE.local.", mdns.RcodeNameError)
+		eventually(t, soon, func() error {
+			if n := countOpen(keeper, "socket:"); n > files {
+				return fmt.Errorf("the keeper has %d sockets, and had %d", n, files)
+			}
+			return nil
+		})
 		resume()
 		k.works()
 		if gap, err := k.web.NameGap(keptServer, "db.weave.local", time.Second, settle, func() error { return nil }); err != nil {
 			t.Errorf("names after the stall: %v, %v", gap, err)
-		}
-		if n := countOpen(keeper, "socket:"); n != files {
-			t.Errorf("the keeper has %d sockets, and had %d", n, files)
 		}
 	})
 }

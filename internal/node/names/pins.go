@@ -143,8 +143,12 @@ func (c asker) pins(services map[string]*localService) Pins {
 		}
 		for _, suffix := range suffixes {
 			meant, given := c.Means(name, suffix)
-			if given != nil && slices.ContainsFunc(seen, func(a netip.Addr) bool { return !given(a) }) {
-				pins[strings.TrimSuffix(name+"."+suffix, ".")] = c.localAddrs(meant, given)
+			if given == nil {
+				continue
+			}
+			right := c.localAddrs(meant, given)
+			if slices.ContainsFunc(seen, func(a netip.Addr) bool { return !slices.Contains(right, a) }) {
+				pins[strings.TrimSuffix(name+"."+suffix, ".")] = right
 			}
 		}
 	}
