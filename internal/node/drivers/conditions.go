@@ -152,7 +152,6 @@ func (w *Watcher) CleanUp(ctx context.Context) error {
 		w.forgetRemoved(ctx)
 		w.Residents.Load()
 		w.Residents.Resave()
-		w.Naming.Repair(ctx)
 		w.ReviewMembers()
 		if time.Since(settled) >= settleInterval {
 			w.forgetEnded(ctx)
@@ -177,10 +176,8 @@ func (w *Watcher) Describe(_ context.Context, d *api.Description) {
 			texts = append(texts, p.text)
 		}
 	}
-	texts = append(texts, *cmp.Or(w.members.problems.Load(), new([]string))...)
 	slices.Sort(texts)
 	d.AddProblems(api.ProblemInterface, texts...)
-	d.AddProblems(api.ProblemFailure, w.Naming.Problems()...)
 	w.Engines.Describe(d, w.Records.OfEngine)
 }
 

@@ -3,11 +3,10 @@ package drivers
 import (
 	"context"
 	"fmt"
-	"maps"
 	"sync"
-	"sync/atomic"
 
 	"weave.example/weave/internal/api/left"
+	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/util/queue"
 	"weave.example/weave/runtime"
@@ -17,8 +16,6 @@ import (
 type sharers struct {
 	due    chan struct{} // wakes FollowMembers
 	shared sync.Map      // by ID, a text for what each has been given; see share
-
-	problems atomic.Pointer[[]string] // of those that have failed in two rounds
 }
 
 // Arrive notes a container that its engine's hook is about to start. In an attached namespace, Arrive returns once the policy knows the
@@ -115,30 +112,27 @@ func (w *Watcher) ReviewMembers() { queue.Wake(w.members.due) }
 
 // FollowMembers keeps members in step with the interfaces and names of their owners, until ctx ends.
 func (w *Watcher) FollowMembers(ctx context.Context) error {
-	failed := map[string]bool{}
+	const text = "a container that shares another's network has no names"
+	var failed map[string]error // by name
 	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done(): // the last round leaves the hook what it needs without a daemon
 		case <-w.members.due:
 		}
-		was := maps.Clone(failed)
-		clear(failed)
+		was := failed
+		failed = map[string]error{}
 		w.Residents.NotePoliced()
-		var problems []string
 		for _, r := range w.Residents.All() {
 			if !r.Joins || ctx.Err() != nil {
 				continue
 			}
-			err := w.review(ctx, r.ID)
-			failed[r.ID] = err != nil
-			if err != nil && !was[r.ID] && ctx.Err() == nil {
-				w.Log.Warn("a container that shares a namespace has no names; trying again", "container", r.Name, "id", r.ID, "err", err)
-			}
-			if err != nil && was[r.ID] {
-				problems = append(problems, fmt.Sprintf("the container %s, which shares another's network, has no names: %v", r.Name, err))
+			if err := w.review(ctx, r.ID); err != nil && ctx.Err() == nil {
+				failed[r.Name] = err
 			}
 		}
-		w.members.problems.Store(&problems)
+		for name := range was { // one round may meet a container that is stopping
+			failure.Note(w.Log, failed[name], text, "container", name)
+		}
 	}
 	return nil
 }

@@ -21,15 +21,9 @@ func (g *Registrar) WriteFiles(c runtime.Container, r inventory.Record) (restore
 	return restore
 }
 
-// write updates a file. A failure must not keep the container off the network, so Repair takes it over. text is as in a task.
+// write updates a file, and repairs it after a failure.
 func (g *Registrar) write(c runtime.Container, r inventory.Record, update func(runtime.Container, inventory.Record) error, text string) {
-	err := update(c, r)
-	if err == nil {
-		g.repairs.pending.Delete(task{c.ID, text})
-		return
-	}
-	g.Log.Warn("a container "+text, "container", c.Name, "err", err)
-	g.repairLater(task{c.ID, text}, func(context.Context) error {
+	g.repair(c.ID, c.Name, text, update(c, r), func(context.Context) error {
 		now, _ := g.Records.Get(c.ID)
 		return update(c, now)
 	})

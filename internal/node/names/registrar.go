@@ -26,8 +26,6 @@ type Registrar struct {
 	Health    *HealthMonitor
 	Singles   *Claims
 	Log       *slog.Logger
-
-	repairs repairs
 }
 
 // Register registers an owner's names for its addresses. c is nil for a plain namespace or the host. A copy gets none. After an
@@ -61,11 +59,12 @@ func (g *Registrar) Register(ctx context.Context, owner string, c *runtime.Conta
 // noteInvalid makes a container's invalid name a problem, until the container is renamed.
 func (g *Registrar) noteInvalid(c *runtime.Container, name string, why error) {
 	if c == nil {
+		g.Log.Warn("cannot register a name: it is not a valid DNS name", "err", why)
 		return
 	}
 	id := c.ID
 	was := c.Name
-	g.repairLater(task{id, "does not get the name " + name + "; give it a name that is valid in DNS"}, func(context.Context) error {
+	g.repair(id, was, "does not get the name "+name+"; give it a name that is valid in DNS", why, func(context.Context) error {
 		if r, _ := g.Records.Get(id); r.Name != was {
 			return nil
 		}
@@ -77,7 +76,6 @@ func (g *Registrar) noteInvalid(c *runtime.Container, name string, why error) {
 func (g *Registrar) recordsOf(owner string, c *runtime.Container, names []string) (records []dns.Record) {
 	for _, name := range names {
 		if err := g.Cfg.Names.Domain.Check(name); err != nil { // it must not keep the container from starting
-			g.Log.Warn("cannot register a container's name: it is not a valid DNS name", "id", owner, "err", err)
 			g.noteInvalid(c, name, err)
 		} else if g.Cfg.Names.Domain.Holds(dns.Canonical(name)) {
 			records = append(records, dns.Record{Name: name, OwnerID: owner})

@@ -43,8 +43,8 @@ func (g *Registrar) CatchUp(ctx context.Context) {
 	}
 	for _, id := range g.Records.IDs() {
 		if err := g.nameContainer(ctx, id); err != nil && ctx.Err() == nil {
-			g.Log.Warn("cannot register the names of a container that was attached under --no-dns", "id", id, "err", err)
-			g.repairLater(task{id, "has no names, since it was attached under --no-dns"}, func(ctx context.Context) error { return g.nameHeld(ctx, id) })
+			again := func(ctx context.Context) error { return g.nameHeld(ctx, id) }
+			g.repair(id, g.Records.Container(id).Name, "has no names, since it was attached under --no-dns", err, again)
 		}
 	}
 }

@@ -95,8 +95,14 @@ func Note(log *slog.Logger, err error, text string, args ...any) {
 // call may overlap with that of a later Try.
 func Try(ctx context.Context, log *slog.Logger, do func() error, text string, args ...any) error {
 	err := do()
+	Retry(ctx, log, err, do, text, args...)
+	return err
+}
+
+// Retry is like Try after a first attempt whose result was err.
+func Retry(ctx context.Context, log *slog.Logger, err error, do func() error, text string, args ...any) {
 	if ctx.Err() != nil {
-		return err
+		return
 	}
 	r := report{log, text, args}
 	r.set(err, func(b *Board, f *failure) {
@@ -104,7 +110,6 @@ func Try(ctx context.Context, log *slog.Logger, do func() error, text string, ar
 		f.cancel = cancel
 		b.attempts.Go(func() { r.repeat(attempts, b, f, do) })
 	})
-	return err
 }
 
 // Drop ends the failures that have all of these attributes, because their subject is gone. Without args it ends those that have all of
