@@ -287,9 +287,13 @@ func TestKeeperStandsInForStalledDaemon(t *testing.T) {
 		if waited := time.Since(began); waited < 2*time.Second {
 			t.Errorf("the first query has waited only %v for the daemon", waited)
 		}
+		began = time.Now()
 		ask("example.com.", keptDenial)
 		ask("db.", keptDenial)
 		ask("A.b.WEAVE.local.", mdns.RcodeNameError)
+		if waited := time.Since(began); waited >= 3*2*time.Second {
+			t.Errorf("further queries have waited as long as the first: %v", waited)
+		}
 		eventually(t, soon, func() error {
 			if n := countOpen(keeper, "socket:"); n > files {
 				return fmt.Errorf("the keeper has %d sockets, and had %d", n, files)

@@ -89,6 +89,7 @@ type Queue struct {
 	file    *os.File
 	answers []*os.File // raw sockets for IPv4 and IPv6
 	buf     []byte
+	last    uint32 // the number of the last packet that was read
 }
 
 // Socket is the index of the file from Open that is readable while a query waits.
@@ -132,6 +133,7 @@ func (q *Queue) Read() (Query, error) {
 		if !ok { // the error for a verdict on a packet that the kernel has flushed
 			continue
 		}
+		q.last = m.id
 		switch {
 		case isOwn(m.mark):
 			q.verdict(m, verdictStop, 0)
@@ -141,6 +143,21 @@ func (q *Queue) Read() (Query, error) {
 			q.Pass(m)
 		}
 	}
+}
+
+// Next returns the number of the packet after the last one that Read has got. It must not be called during Read.
+func (q *Queue) Next() uint32 { return q.last + 1 }
+
+// Peek returns the number of the oldest unread packet, given the descriptor of the file Socket. The kernel counts them from 1. An error
+// message has the number 0.
+func Peek(fd int) (number uint32, waits bool) {
+	head := make([]byte, 64) // the number is in the first attribute
+	n, _, err := unix.Recvfrom(fd, head, unix.MSG_PEEK|unix.MSG_DONTWAIT)
+	if err != nil {
+		return 0, false
+	}
+	m, _, _ := parseMessage(head[:n])
+	return m.id, true
 }
 
 // Stop ends Read. Unread queries stay in the queue.

@@ -30,9 +30,9 @@ type standby struct {
 // watched is an item of the kind Queries.
 type watched struct {
 	Item
-	oldest  [64]byte  // the start of the oldest message at the last look, with its packet's ID; zero once the keeper has read it
-	since   time.Time // when that was first seen
-	stalled time.Time // when the keeper last read the queue
+	oldest uint32    // the number of the oldest packet at the last look
+	since  time.Time // when that was first seen
+	next   uint32    // the packet after those that the keeper has read. If it is the oldest, the daemon has read none since
 }
 
 // startStandby returns a standby that runs until the process ends.
@@ -88,28 +88,24 @@ func (s *standby) look(ready []unix.EpollEvent) {
 	now := time.Now()
 	for _, event := range ready {
 		if w := s.queues[int(event.Fd)]; w != nil && w.isStalled(now) {
-			w.stalled = now
-			clear(w.oldest[:])
 			stalled = append(stalled, w)
 		}
 	}
 	inParallel(stalled, (*watched).read)
 }
 
-// isStalled reports whether the oldest message has waited for stallTime, or since the last look while a stall lasts.
+// isStalled reports whether the oldest packet has waited for stallTime, or since the last look while a stall lasts.
 func (w *watched) isStalled(now time.Time) bool {
-	before := w.oldest
-	if _, _, err := unix.Recvfrom(w.FDs[queries.Socket], w.oldest[:], unix.MSG_PEEK|unix.MSG_DONTWAIT); err != nil {
+	oldest, waits := queries.Peek(w.FDs[queries.Socket])
+	if !waits {
 		return false
 	}
-	if w.oldest != before {
-		if before != [64]byte{} { // the daemon has read it
-			w.stalled = time.Time{}
-		}
+	if oldest != w.oldest || w.since.IsZero() {
+		w.oldest = oldest
 		w.since = now
 		return false
 	}
-	return now.Sub(w.since) >= stallTime || now.Sub(w.stalled) < stallTime
+	return now.Sub(w.since) >= stallTime || oldest == w.next && oldest != 0
 }
 
 // read treats the waiting queries as if the daemon were down. It uses copies of the descriptors, because the runtime's poller would wake
@@ -126,4 +122,8 @@ func (w *watched) read() {
 	}
 	h.read(0)
 	time.Sleep(readTime)
+	h.putBack()
+	if h.queue != nil {
+		w.next = h.queue.Next()
+	}
 }
