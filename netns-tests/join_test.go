@@ -229,7 +229,7 @@ func TestNewcomersAtOnce(t *testing.T) {
 		launch(t, host)
 		c, _ := attached(t, host)
 		trials = append(trials, c)
-		good(t, host.Policy("default deny\n"))
+		good(t, host.Policy("default allow\n")) // a denial would cut the container off
 		run(t, host, "stop")
 	}
 	var all sync.WaitGroup
@@ -242,6 +242,7 @@ func TestNewcomersAtOnce(t *testing.T) {
 	}
 	all.Wait()
 	consistsOf(t, h...)
+	allPrint(t, h, "^$", "policy", "show")
 	for _, c := range trials {
 		pings(t, c, ip, settle)
 	}

@@ -48,11 +48,20 @@ func (e *Entry) plan(ctx context.Context, s *Sight, terms Terms) compare.Plan {
 	}
 	// Without an invitation or a ring of its own, it may be a member that has lost its state.
 	own.Stranger = terms.Invited && !terms.Returns || !terms.Invited && !s.hasShare(own.Self) && e.Addresses != nil && e.Addresses.View().HasRing
+	if !terms.Invited && !s.hasShare(own.Self) { // an invitation has been checked, or forced
+		own.PolicyConflict = e.policyConflict(s)
+	}
 	return compare.Compare(own, s.Network)
 }
 
-// Check returns an error that names this host's containers which conflict with a network, and the commands that stop them.
+// Check returns an error if this host's containers conflict with a network, or would lose their policy. It names both, because --force
+// accepts both.
 func (e *Entry) Check(ctx context.Context, s *Sight, terms Terms) error {
+	return errors.Join(e.checkContainers(ctx, s, terms), e.checkPolicy(ctx, s))
+}
+
+// checkContainers returns an error that names this host's containers which conflict with a network, and the commands that stop them.
+func (e *Entry) checkContainers(ctx context.Context, s *Sight, terms Terms) error {
 	var conflicts, commands []string
 	for _, c := range e.plan(ctx, s, terms).Interfaces {
 		if c.ID != api.HostOwner {
