@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -105,9 +103,7 @@ func during(weave func(...string) lab.Result, traffic func(), args ...string) la
 // audit sets a policy with --audit on the first host, and waits until all hosts have it.
 func (n *clientNet) audit(t *testing.T, text string) lab.Result {
 	t.Helper()
-	file := filepath.Join(t.TempDir(), "policy")
-	must(t, os.WriteFile(file, []byte(text), 0o644))
-	set := n.weave(1, "policy", "set", "--audit", file)
+	set := n.weave(1, "policy", "set", "--audit", policyFile(t, text))
 	n.allHave(t, "policy status", "audit: nothing is denied", "default allow")
 	return set
 }
@@ -272,19 +268,25 @@ func TestSuggestionForServices(t *testing.T) {
 	traffic()
 }
 
-// A host of the previous release enforces neither an audited policy nor the one before.
+// A host of the previous release enforces the policy beside a draft, and no audited one.
 func TestAuditBesideEarlierRelease(t *testing.T) {
 	area.In(t, area.Releases)
 	t.Parallel()
 	n := newFlowNet(t, "root "+previousRelease)
-	n.rule(t, "default deny\n")
-	n.fail(t, "web2 web1 80")
-	if r := n.audit(t, "default deny\n"); r.RC != 0 || !strings.Contains(r.Stderr, "nothing is denied until") {
-		t.Error(r)
+	n.rule(t, "allow * -> * tcp 80\ndefault deny\n")
+	good(t, n.weave(1, "policy", "set", "--audit", policyFile(t, "allow * -> * tcp 81\ndefault deny\n")))
+	n.allHave(t, "policy status", "version 2")
+	n.fail(t, "web2 web1 81", "web1 web2 81")
+	if r := n.weave(2, "policy", "test", "web2", "web1", "81"); r.RC != 2 {
+		t.Errorf("want that host2 denies it too: %v", r)
 	}
-	n.pass(t, "web2 web1 80", "web1 web2 80")
+	n.wouldDeny(t, "web2 web1 80", "web2 web1 tcp/80 would-deny default deny")
+
+	good(t, n.weave(1, "policy", "clear"))
+	good(t, n.audit(t, "default deny\n"))
+	n.pass(t, "web2 web1 81", "web1 web2 81")
 	r := n.weave(1, "flows", "--denied", "--json")
-	listsFlows(t, r, "web2 web1 tcp/80 would-deny default deny")
+	listsFlows(t, r, "web2 web1 tcp/81 would-deny default deny")
 	if strings.Contains(r.Stderr, "host2") {
 		t.Errorf("got a warning about host2, want its flows: %v", r)
 	}

@@ -10,7 +10,8 @@ import (
 var (
 	// SetPolicy sets the policy.
 	SetPolicy = Op[PolicySource, Warnings]{Route: "PUT /policy"}
-	// AuditPolicy sets a policy that denies nothing. It has a route of its own, because an earlier daemon would ignore a parameter.
+	// AuditPolicy sets a policy that denies nothing. Beside an enforced one, which stays, it is a draft. It has a route of its own, because
+	// an earlier daemon would ignore a parameter.
 	AuditPolicy = Op[PolicySource, Warnings]{Route: "PUT /policy/audit"}
 	// ClearPolicy removes the policy, which allows all traffic.
 	ClearPolicy = Op[None, Warnings]{Route: "DELETE /policy"}
@@ -18,6 +19,8 @@ var (
 	UndoPolicy = Op[None, Warnings]{Route: "POST /policy/undo"}
 	// GetPolicy returns the policy's source text.
 	GetPolicy = Op[None, string]{Route: "GET /policy"}
+	// GetDraftPolicy returns the source text of the draft, or "".
+	GetDraftPolicy = Op[None, string]{Route: "GET /policy/draft"}
 	// GetOverruledPolicy returns the source text of the latest policy that has lost to a command that was given without knowledge of it.
 	GetOverruledPolicy = Op[None, string]{Route: "GET /policy/overruled"}
 	// GetPolicyStatus returns the policy's rules, with this host's counters.
@@ -47,6 +50,7 @@ type PolicyStatus struct {
 	Text      string    `json:"-"`
 	Default   string    // "allow" or "deny"
 	Audit     bool      `json:",omitempty"` // it denies nothing, and hosts record what it would deny
+	Draft     bool      `json:",omitempty"` // it is enforced, and hosts record what a draft would deny in addition
 	Fault     string    // why it is not enforced on this host
 	Closed    bool      `json:",omitempty"` // because of the Fault, this host drops allowed traffic too
 	Endpoints int       // number of known endpoints in the network
@@ -99,6 +103,7 @@ type PolicyVerdict struct {
 	Rule     string // "" = the default applied
 	NoPolicy bool   // the network has no policy
 	Audited  bool   `json:",omitempty"` // the rule denies it, but the policy is only audited
+	Draft    bool   `json:",omitempty"` // with Audited: the enforced policy allows it, and the rule and the groups are its draft's
 	Apart    bool   `json:",omitempty"` // the ends are in separate networks, so nothing is allowed
 	Routed   bool   `json:",omitempty"` // the ends are in different subnets of one network
 	Dispute  string `json:",omitempty"` // how another container of an end causes the denial

@@ -13,7 +13,8 @@ type Holder struct {
 	Allowed []netip.Prefix
 }
 
-// AllowedSides holds the subnets that belong to each operand, and then to each group, because endpoints are allowed to use them.
+// AllowedSides holds the subnets that belong to each operand, and then to each group, because endpoints are allowed to use them. Those
+// of a draft follow.
 type AllowedSides [][]netip.Prefix
 
 // Equal reports whether two results of Document.Allowed for one policy are the same.
@@ -39,6 +40,9 @@ func (d *Document) Allowed(holders []Holder) AllowedSides {
 				out[side] = append(out[side], piece)
 			}
 		}
+	}
+	if d.Draft != nil {
+		out = append(out, d.Draft.Allowed(holders)...)
 	}
 	return out
 }
@@ -108,6 +112,10 @@ func (d *Document) WithAllowed(sides AllowedSides) *Document {
 	out := *d
 	out.Operands = slices.Clone(d.Operands)
 	out.Groups = slices.Clone(d.Groups)
+	if own := len(d.Operands) + len(d.Groups); len(sides) > own {
+		out.Draft = d.Draft.WithAllowed(sides[own:])
+		sides = sides[:own]
+	}
 	for side, subnets := range sides {
 		if len(subnets) == 0 {
 			continue

@@ -23,7 +23,8 @@
 // nftables (runtime/netlink). Parse, Members and Explain serve both implementations.
 //
 // Denied packets are counted in Flows.Denials. An audited policy counts them too, but lets everything pass. Observe counts all traffic,
-// with or without a policy.
+// with or without a policy. A draft is a policy that is audited while another is enforced. It never meets a packet: its verdicts are
+// computed from the counts of Observe.
 //
 // An index finds the matching rule: each field of a packet yields a set of rules, and the first rule in their intersection wins.
 //

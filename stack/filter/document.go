@@ -28,6 +28,7 @@ func (a Action) String() string {
 type Document struct {
 	Default  Action
 	Audit    bool      // it denies nothing, and only records what it would deny
+	Draft    *Document // a policy that is audited beside this one, or nil; no Filter applies it
 	Groups   []Group   // in the order of their first lines
 	Operands []Operand // one for each text in allow rules, and one for each in deny rules
 	Hosts    int       // index of the operand for hosts' own addresses, which may send DHCP replies

@@ -88,8 +88,14 @@ type pendingRule struct {
 //	allow|deny FROM -> TO [PROTOCOL,... [PORT,...]]
 //	default allow|deny
 //
-// It also takes a text from Audited. A non-nil error has type Faults.
-func Parse(text string) (*Document, error) { return new(parser).parse(text) }
+// It also takes a text from Audited or WithDraft. A non-nil error has type Faults.
+func Parse(text string) (*Document, error) {
+	d, err := new(parser).parse(text)
+	if _, draft := CutDraft(text); err == nil && !d.Audit && draft != "" {
+		d.Draft, _ = new(parser).parse(draft) // a draft for a later release must not keep the policy from being enforced
+	}
+	return d, err
+}
 
 // ParseNew is like Parse, for a policy that a user sets. It also refuses names that nothing can have, and warns of shadowed rules and of
 // values that may not be what the user meant. Parse cannot do that: a policy that any release has accepted must stay in force.

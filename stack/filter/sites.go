@@ -23,6 +23,9 @@ func (d *Document) WithSites(sites map[string][]netip.Prefix) *Document {
 		return append(slices.Clip(terms), Term{Subnets: slices.Compact(nets)})
 	}
 	out := *d
+	if d.Draft != nil {
+		out.Draft = d.Draft.WithSites(sites)
+	}
 	out.Groups, out.Operands = slices.Clone(d.Groups), slices.Clone(d.Operands)
 	for i := range out.Groups {
 		out.Groups[i].Terms = extend(out.Groups[i].Terms)

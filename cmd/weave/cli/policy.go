@@ -27,7 +27,7 @@ func (inv *invocation) policySubcommands() []*cli.Command {
 	return []*cli.Command{
 		{
 			Name: "set", ArgsUsage: "<file>", Usage: "replace the policy by a file; - is standard input",
-			Flags: []cli.Flag{&cli.BoolFlag{Name: "audit", Usage: "deny nothing; 'weave flows --denied' lists what it would deny"}},
+			Flags: []cli.Flag{&cli.BoolFlag{Name: "audit", Usage: "keep the policy in force; 'weave flows --denied' lists what this one would deny"}},
 			Action: func(c *cli.Context) error {
 				text, err := readPolicy(c.Context, c.Args().First())
 				if err != nil {
@@ -43,10 +43,18 @@ func (inv *invocation) policySubcommands() []*cli.Command {
 		inv.suggestCommand(),
 		{
 			Name: "show", Usage: "print the policy",
-			Flags: []cli.Flag{&cli.BoolFlag{Name: "overruled", Usage: "print the policy that was lost when hosts with different ones met"}},
+			Flags: []cli.Flag{
+				&cli.BoolFlag{Name: "draft", Usage: "print the draft that is audited beside the enforced policy"},
+				&cli.BoolFlag{Name: "overruled", Usage: "print the policy that was lost when hosts with different ones met"},
+			},
 			Action: func(c *cli.Context) error {
 				op := api.GetPolicy
-				if c.Bool("overruled") {
+				switch {
+				case c.Bool("draft") && c.Bool("overruled"):
+					return misused(c.Command, "give either --draft or --overruled")
+				case c.Bool("draft"):
+					op = api.GetDraftPolicy
+				case c.Bool("overruled"):
 					op = api.GetOverruledPolicy
 				}
 				return inv.Print(client.Text(c.Context, inv.Client(), op, api.None{}))

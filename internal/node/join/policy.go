@@ -19,7 +19,9 @@ func (e *Entry) policyConflict(s *Sight) string {
 		return ""
 	}
 	statements := filter.Statements(own.Text)
-	denies := func(statement string) bool { return statement == "default deny" || strings.HasPrefix(statement, "deny ") }
+	denies := func(statement string) bool {
+		return statement == "default deny" || strings.HasPrefix(statement, "deny ")
+	}
 	theirs, audit := filter.Source(s.policy.Text)
 	switch {
 	case !slices.ContainsFunc(statements, denies):

@@ -9,6 +9,9 @@
 // document. The document is saved, enforced locally and then broadcast in one message. Conflicts are resolved by the higher version, then
 // author, then text, so all copies converge in any order. A peer that lacks the document receives it with the answer to its first request.
 //
+// An audit never replaces an enforced policy. It becomes a draft, which follows that policy as comments in the same text (draft.go). The
+// enforcers ignore it, and package flows computes its verdicts from the traffic that has passed.
+//
 // The core also gossips endpoints: the names, engine labels and addresses of each attachment. Only an endpoint's origin announces it, in
 // one small versioned message per change; digests detect lost messages. filter.Members maps endpoints to the addresses on each side of a
 // rule, and reports what a change adds and removes.

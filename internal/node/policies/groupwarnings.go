@@ -11,21 +11,14 @@ import (
 // maxUnmatched is the number of values that the warnings about one policy name.
 const maxUnmatched = 10
 
-// groupWarnings warns of what may be mistyped in a policy that was just set: the groups without members, and the values in other groups
+// groupWarnings warns of what may be mistyped in a new policy: the groups without members, and the values in other groups
 // that match nothing. No host knows the stopped containers of the others, so these look the same.
 func (l *Enforcer) groupWarnings(doc *filter.Document) []string {
-	shown := l.Shown.Load()
-	if shown == nil {
-		return nil
-	}
-	vacant := map[string]bool{}
-	for _, g := range shown.Groups {
-		vacant[g.Name] = g.Addresses == 0
-	}
+	sizes := l.membersOf(doc).Sizes()
 	var empty []string
 	var others []filter.Group
-	for _, g := range doc.Groups {
-		if vacant[g.Name] && !slices.ContainsFunc(g.Terms, filter.Term.OnlySubnets) { // a plain subnet also matches unknown addresses
+	for i, g := range doc.Groups {
+		if sizes[i] == 0 && !slices.ContainsFunc(g.Terms, filter.Term.OnlySubnets) { // a plain subnet also matches unknown addresses
 			empty = append(empty, g.Name)
 		} else {
 			others = append(others, g)

@@ -123,6 +123,7 @@ type (
 	inspection     func()   // reads the loop's state
 	catchUp        struct{} // applies what has changed on this host
 	undoCommand    struct{}
+	auditCommand   struct{ source string }
 	statusQuestion struct{}
 	testQuestion   struct{ from, to, service string } // the arguments of `weave policy test`
 )
@@ -188,6 +189,9 @@ func (l *Enforcer) step(now time.Time, in any) (fx effects) {
 	var r policyReply
 	if _, is := in.(undoCommand); is {
 		in, r.err = l.undo()
+	}
+	if audit, is := in.(auditCommand); is {
+		in, r.err = l.audit(audit.source)
 	}
 	if set, ok := in.(policy.Set); ok && r.err == nil { // saved first: if that fails, nothing changes and no peer is notified
 		r.err = l.Store.Update([]store.Save{savePolicy(l.core.Next(now, set.Text))})

@@ -43,6 +43,7 @@ func (l *Enforcer) Operations(j Judge) []api.Handler {
 			s, err := l.PolicyStatus(ctx)
 			return s.Text, err
 		}),
+		api.Query(api.GetDraftPolicy, l.draftPolicy),
 		api.Query(api.GetOverruledPolicy, l.overruledPolicy),
 		api.Query(api.GetPolicyStatus, j.PolicyStatus),
 		api.TestPolicy.By(func(ctx context.Context, f api.Flow) (api.PolicyVerdict, error) {
@@ -75,29 +76,38 @@ func (l *Enforcer) Describe(ctx context.Context, d *api.Description) {
 	}
 }
 
-// setPolicy implements api.SetPolicy and api.AuditPolicy.
-func (l *Enforcer) setPolicy(ctx context.Context, text string, audit bool) (warnings []string, err error) {
-	text, err = textfile.Decode([]byte(text))
+// parseNew checks a policy that a user has given. It returns its text in UTF-8, and warnings about it.
+func parseNew(given string) (text string, doc *filter.Document, doubts []string, err error) {
+	text, err = textfile.Decode([]byte(given))
 	if err != nil {
-		return nil, api.Invalid(err.Error())
+		return "", nil, nil, api.Invalid(err.Error())
 	}
 	if strings.TrimSpace(text) == "" {
-		return nil, api.Invalid("the policy is empty; 'weave policy clear' takes it away")
+		return "", nil, nil, api.Invalid("the policy is empty; 'weave policy clear' takes it away")
 	}
-	doc, doubts, err := filter.ParseNew(text)
+	doc, doubts, err = filter.ParseNew(text)
 	if err != nil {
-		return nil, api.Invalid(err.Error())
+		return "", nil, nil, api.Invalid(err.Error())
 	}
-	if audit && !doc.Audit {
-		if text = filter.Audited(text); len(text) > filter.MaxText {
-			return nil, api.Invalid(fmt.Sprintf("the policy is %d bytes too large for an audit; remove comments", len(text)-filter.MaxText))
-		}
-	}
-	if was := l.Shown.Load(); (audit || doc.Audit) && was != nil && !was.Audit {
-		doubts = append(doubts, "the audit replaces the policy that was enforced; nothing is denied until you set one without --audit")
-	}
-	if _, warnings, err = l.change(ctx, policy.Set{Text: text}); err != nil {
+	return text, doc, doubts, nil
+}
+
+// setPolicy implements api.SetPolicy and api.AuditPolicy.
+func (l *Enforcer) setPolicy(ctx context.Context, given string, audit bool) (warnings []string, err error) {
+	text, doc, doubts, err := parseNew(given)
+	if err != nil {
 		return nil, err
+	}
+	var command any = policy.Set{Text: text}
+	if audit || doc.Audit {
+		source, _ := filter.Source(text)
+		command = auditCommand{source}
+	}
+	if text, warnings, err = l.change(ctx, command); err != nil {
+		return nil, err
+	}
+	if _, draft := filter.CutDraft(text); draft != "" {
+		doubts = append(doubts, "the enforced policy stays in force; 'weave flows --denied' lists what this draft would deny in addition")
 	}
 	return slices.Concat(doubts, warnings, *l.disputes.Load(), l.groupWarnings(doc)), nil
 }
@@ -184,6 +194,7 @@ func (l *Enforcer) Show() api.PolicyStatus {
 	}
 	s.Closed = refusal.Closed || l.unread != nil && l.unread.Closed || l.denies() && len(l.uncovered) > 0
 	s.Default = l.doc.Default.String()
+	s.Draft = l.doc.Draft != nil
 	for g, n := range l.members.Sizes() {
 		s.Groups = append(s.Groups, api.PolicyGroup{Name: l.doc.Groups[g].Name, Addresses: n})
 	}
@@ -305,6 +316,9 @@ func (l *Enforcer) test(q testQuestion) (api.PolicyVerdict, error) {
 		}
 		if verdict.Rule >= 0 {
 			v.Line, v.Rule = l.doc.Rules[verdict.Rule].Line, l.doc.RuleText(verdict.Rule)
+		}
+		if v.Allowed && l.doc.Draft != nil {
+			l.testDraft(&v, a, b, proto, port)
 		}
 	}
 	v.Lapse = l.lapseBetween(a, b)

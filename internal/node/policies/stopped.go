@@ -56,7 +56,7 @@ func (l *Enforcer) describeStopped(d filter.Dispute) string {
 
 // withOtherHosts returns a verdict that allows a flow, unless the host of an end denies the flow for a container that only it knows.
 func (l *Enforcer) withOtherHosts(ctx context.Context, v api.PolicyVerdict) api.PolicyVerdict {
-	if !v.Allowed || v.Audited {
+	if !v.Allowed || v.Audited && !v.Draft {
 		return v
 	}
 	ctx, cancel := context.WithTimeout(ctx, endpointWait)
@@ -68,6 +68,7 @@ func (l *Enforcer) withOtherHosts(ctx context.Context, v api.PolicyVerdict) api.
 		}
 		v.Allowed = there.Allowed
 		v.Audited = there.Audited
+		v.Draft = there.Draft
 		v.Line = there.Line
 		v.Rule = there.Rule
 		v.Dispute = there.Dispute

@@ -9,7 +9,10 @@ import (
 	"weave.example/weave/internal/api"
 )
 
-const auditText = "nothing is denied; 'weave flows --denied' lists what would be"
+const (
+	auditText = "nothing is denied; 'weave flows --denied' lists what would be"
+	draftText = "the policy is enforced, and a draft is audited; 'weave flows --denied' lists what that would deny"
+)
 
 // Policy returns the output of `weave policy status`.
 func Policy(s api.PolicyStatus) string { return ownPolicy(s) + podPolicies(s.Pods) }
@@ -77,6 +80,9 @@ func ownPolicy(s api.PolicyStatus) string {
 	}
 	if s.Audit {
 		b.WriteString("audit: " + auditText + "\n")
+	}
+	if s.Draft {
+		b.WriteString("audit: " + draftText + "\n")
 	}
 	b.WriteString(overruled(s) + "\n")
 	var groups, rules table

@@ -77,6 +77,10 @@ func Status(r api.Report) string {
 		section("policy")
 		line("Audit", auditText)
 	}
+	if r.Policy != nil && r.Policy.Draft {
+		section("policy")
+		line("Audit", draftText)
+	}
 	if len(others) > 0 {
 		b.WriteByte('\n')
 	}

@@ -9,6 +9,9 @@
 // A denial that goes on is a problem of the host that drops its packets. One that the present policy would not repeat stays listed, and
 // is marked as outdated.
 //
+// While a draft is audited beside the enforced policy, all traffic is counted. The flows that pass and that the draft would deny are kept
+// like denials.
+//
 // The hosts of both ends see a connection, and so may others that its frames are flooded to. The Collector takes the highest count of any
 // host. A flow is thus complete if one of its hosts reports.
 //

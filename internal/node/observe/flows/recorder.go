@@ -127,6 +127,7 @@ func (r *Recorder) collect(ctx context.Context, hold time.Duration) {
 		r.policy = policy
 		r.record(one, owners)
 	}
+	r.countTraffic()
 	r.denials.trim()
 	r.denials.expire(now.at.Add(-keepDenials))
 	r.lasting.Store(new(r.lastingDenials(now.at)))
@@ -210,6 +211,7 @@ func (r *Recorder) record(one reading, owners map[members.Place]*filter.Endpoint
 		f.Network, f.Proto, f.Port = network(from), filter.ProtoName(c.Proto), c.Port
 		f.Count, f.Bytes, f.LastSeen = c.Events, c.Bytes, one.at.Add(-c.Idle)
 		f.Verdict, f.Rule, f.Line = verdict.verdict, verdict.rule, verdict.line
+		f.draft = verdict.draft
 		if seen := c.Key; f.Verdict == api.FlowDenied {
 			seen.Kind = tally.Seen
 			dropped[seen] = c
@@ -217,7 +219,7 @@ func (r *Recorder) record(one reading, owners map[members.Place]*filter.Endpoint
 		if ruleless(&f.SeenFlow) {
 			continue
 		}
-		if c.Kind == tally.Denied {
+		if c.Kind == tally.Denied || f.draft {
 			if r.denials.add(f); missed[from] {
 				r.denials.sample(f.From.String(), one.at)
 			}
@@ -247,6 +249,9 @@ func (r *Recorder) sample(client api.FlowEnd, at time.Time) {
 	if client.Address.IsValid() {
 		name = client.String()
 	}
+	if r.auditsDraft() { // the draft may deny them
+		r.denials.sample(name, at)
+	}
 	for w := range r.watches {
 		w.pending.sample(name, at)
 	}
@@ -269,10 +274,14 @@ func (r *Recorder) rule(judges []judge, k tally.Key) (ruling, bool) {
 	return ruling{verdict: api.FlowDenied}, denied
 }
 
-// countTraffic makes the source count all traffic if a watch needs that. The caller holds mu.
+// countTraffic makes the source count all traffic if a watch or a draft needs that. The caller holds mu.
 func (r *Recorder) countTraffic() {
 	on := slices.ContainsFunc(slices.Collect(maps.Keys(r.watches)), func(w *watch) bool { return !w.Denied })
+	on = on || r.auditsDraft()
 	if r.Source.CountTraffic(on); !on {
 		r.replies = map[tally.Key]bool{}
 	}
 }
+
+// auditsDraft reports whether the policy had a draft at the last reading. The caller holds mu.
+func (r *Recorder) auditsDraft() bool { return r.policy != nil && r.policy.Draft != nil }

@@ -38,6 +38,7 @@ type row struct {
 	counted  tally.Key        // in a Recorder
 	from, to *filter.Endpoint // in a Recorder: the owners of the addresses, or nil
 	since    time.Time        // in a Recorder: the first LastSeen after the latest pause of more than maxPause
+	draft    bool             // in a Recorder: as in ruling
 	retrial  retrial          // in a Recorder's denials
 }
 

@@ -12,6 +12,7 @@ type ruling struct {
 	verdict api.FlowVerdict
 	rule    string
 	line    int
+	draft   bool // the enforced policy allows the flow, and the rule is its draft's
 }
 
 // A judge applies one policy to flows.
@@ -26,6 +27,7 @@ func newJudge(doc *filter.Document, owners map[members.Place]*filter.Endpoint) j
 	for _, e := range owners {
 		members.Put(*e)
 	}
+	draft := newJudge(doc.Draft, owners)
 	return func(k tally.Key) ruling {
 		v := members.Decide(k.From, k.To, k.Proto, k.Port)
 		r := ruling{verdict: api.FlowDenied, rule: "default " + doc.Default.String()}
@@ -36,6 +38,12 @@ func newJudge(doc *filter.Document, owners map[members.Place]*filter.Endpoint) j
 			r.verdict = api.FlowAllowed
 		} else if doc.Audit {
 			r.verdict = api.FlowAudited
+		}
+		if r.verdict != api.FlowAllowed {
+			return r
+		}
+		if tried := draft(k); tried.verdict != api.FlowAllowed {
+			return ruling{verdict: api.FlowAudited, rule: tried.rule, line: tried.line, draft: true}
 		}
 		return r
 	}
@@ -49,7 +57,11 @@ func rule(judges []judge, k tally.Key) (ruling, bool) {
 		contrary = api.FlowAllowed
 	}
 	for _, j := range judges {
-		if r := j(k); r.verdict != contrary {
+		r := j(k)
+		if r.draft && k.Kind == tally.Denied { // a draft drops nothing
+			continue
+		}
+		if r.verdict != contrary {
 			return r, true
 		}
 	}

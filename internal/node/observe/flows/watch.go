@@ -38,9 +38,9 @@ type watch struct {
 }
 
 // add adds a flow that was counted as kind, if the caller wants it. An audited flow is counted as both Denied and Seen. The latter has all
-// its bytes, but is not there unless a caller asks for all traffic.
+// its bytes, but is not there unless a caller asks for all traffic. A flow that only a draft denies is counted as Seen alone.
 func (w *watch) add(f row, kind tally.Kind) {
-	if f.Verdict == api.FlowAudited && w.Denied != (kind == tally.Denied) {
+	if f.Verdict == api.FlowAudited && !f.draft && w.Denied != (kind == tally.Denied) {
 		return
 	}
 	if f, wanted := selected(&w.FlowsRequest, f); wanted {

@@ -52,8 +52,9 @@ function overview(model, route) {
 
 const listOf = (id, empty) => (model, route) => ({ title: kinds[id].title, content: table(kinds[id], model[id], route, { empty }) });
 
-export const auditNotice = policy => policy?.Audit &&
-  h('p', { class: 'notice warn' }, 'The policy is only audited, so it denies nothing. “weave policy set” without --audit enforces it.');
+export const auditNotice = policy => (policy?.Audit || policy?.Draft) && h('p', { class: 'notice warn' }, policy.Audit
+  ? 'The policy is only audited, so it denies nothing. “weave policy set” without --audit enforces it.'
+  : 'A draft is audited beside the enforced policy. What would be denied follows the rules of “weave policy show --draft”.');
 
 // decision names the rule that has decided a connection. That rule may have been replaced since, or belong to Kubernetes.
 function decision(rules, label) {

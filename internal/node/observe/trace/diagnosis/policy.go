@@ -62,6 +62,8 @@ func (t *tracing) checkPolicy(host string, v *api.PolicyVerdict) {
 		t.add("policy", api.Computed, "%s has no policy", host)
 	case v.Apart:
 		t.add("policy", api.Computed, "no policy on %s can connect two networks", host)
+	case v.Draft:
+		t.add("policy", api.Computed, "%s allows it, but audits a draft that would deny it: %s", host, cmp.Or(v.Rule, "default deny"))
 	case v.Audited && v.Rule == "":
 		t.add("policy", api.Computed, "%s only audits its policy, which would deny it by default", host)
 	case v.Audited:

@@ -1,0 +1,50 @@
+package policies
+
+import (
+	"context"
+	"fmt"
+
+	"weave.example/weave/internal/api"
+	"weave.example/weave/stack/filter"
+	"weave.example/weave/stack/policy"
+)
+
+// audit returns the input that audits a policy. It runs on the loop, so that it keeps the policy that is enforced at that moment.
+func (l *Enforcer) audit(source string) (policy.Set, error) {
+	text := filter.WithDraft(l.core.Document().Text, source)
+	if excess := len(text) - filter.MaxText; excess > 0 {
+		return policy.Set{}, api.Invalid(fmt.Sprintf("the policy is %d bytes too large for an audit, in which an enforced policy counts too; "+
+			"remove comments, or check it with --dry-run", excess))
+	}
+	return policy.Set{Text: text}, nil
+}
+
+// draftPolicy implements api.GetDraftPolicy.
+func (l *Enforcer) draftPolicy(context.Context) (string, error) {
+	_, draft := filter.CutDraft(l.current.Load().Text)
+	return draft, nil
+}
+
+// testDraft amends a verdict that allows a flow, if the draft would deny it.
+func (l *Enforcer) testDraft(v *api.PolicyVerdict, from, to end, proto uint8, port uint16) {
+	draft := l.doc.Draft
+	verdict := l.membersOf(draft).Explain(from.addr, to.addr, proto, port)
+	if verdict.Action == filter.Allow {
+		return
+	}
+	v.Audited, v.Draft = true, true
+	v.From.Groups, v.To.Groups = verdict.From, verdict.To
+	v.Line, v.Rule = 0, ""
+	if verdict.Rule >= 0 {
+		v.Line, v.Rule = draft.Rules[verdict.Rule].Line, draft.RuleText(verdict.Rule)
+	}
+}
+
+// membersOf returns the members that a policy would have now. It may be called outside the loop.
+func (l *Enforcer) membersOf(doc *filter.Document) *filter.Members {
+	m := filter.NewMembers(doc)
+	for k, e := range l.Table.All() {
+		m.Put(l.Table.ForFilter(k, e))
+	}
+	return m
+}
