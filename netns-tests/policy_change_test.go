@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"weave.example/weave/internal/testing/area"
+	"weave.example/weave/netns-tests/lab"
 )
 
 // policyFile returns the path of a new file with a policy.
@@ -75,4 +77,45 @@ func TestPolicyDraft(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// One project's policy cuts off another's services, on any host. The command says so, and a dry run says so beforehand.
+func TestPolicySetSaysWhatChanges(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	h := mesh(t, lab.Config{Hosts: 2}).Hosts
+	start := func(host *lab.Host, name, project, service string) {
+		c, err := host.NewContainer()
+		must(t, err)
+		labels := map[string]string{"com.docker.compose.project": project, "com.docker.compose.service": service}
+		joins(t, host, map[string]any{"Container": c.Name, "Interface": "eth0", "Namespace": c.Path(), "Name": name, "Labels": labels, "Wait": settle})
+		succeeds(t, h[0].Weave, "policy", "test", name, name)
+	}
+	start(h[0], "web", "shop", "web")
+	start(h[0], "db", "shop", "db")
+	start(h[0], "etcd1", "infra", "etcd")
+	start(h[1], "etcd2", "infra", "etcd")
+	says := func(r lab.Result, want string) {
+		t.Helper()
+		if r.RC != 0 || r.Stdout != want {
+			t.Errorf("want %q: %v", want, r)
+		}
+	}
+	const infra = "group etcd name etcd*\nallow etcd -> etcd tcp 2380\ndefault deny\n"
+	const shop = "group web name web\ngroup db name db\nallow web -> db tcp 5432 # orders\nallow * -> * icmp\ndefault deny\n"
+	const difference = "- group etcd name etcd*\n- allow etcd -> etcd tcp 2380\n" +
+		"+ group web name web\n+ group db name db\n+ allow web -> db tcp 5432\n+ allow * -> * icmp\n"
+	says(h[0].Policy(infra), "no policy was enforced before\n"+
+		"lost all incoming connections: shop/db, shop/web\nlost all outgoing connections: shop/db, shop/web\n")
+	says(h[0].Policy(infra), "the statements are those of the enforced policy\n")
+
+	status := run(t, h[0], "policy", "status")
+	says(h[0].Weave("policy", "set", "--dry-run", policyFile(t, shop)), difference+
+		"would lose all incoming connections: infra/etcd\nwould lose all outgoing connections: infra/etcd\n")
+	warned(t, h[0], "nothing that runs is in group g", "policy", "set", "--dry-run", "--audit", policyFile(t, "group g name typo\n"+shop))
+	refused(t, h[0], 1, "line 1: unknown word", "policy", "set", "--dry-run", policyFile(t, "grup\n"))
+	if version, _, _ := strings.Cut(status, "\n"); !strings.HasPrefix(run(t, h[0], "policy", "status"), version) {
+		t.Errorf("a dry run has replaced %s", version)
+	}
+	says(h[0].Policy(shop), difference+"lost all incoming connections: infra/etcd\nlost all outgoing connections: infra/etcd\n")
 }

@@ -19,13 +19,13 @@ func TestPolicyIsConfirmed(t *testing.T) {
 		_, ip := attached(t, h)
 		prints(t, "host", hosts[0].Weave, "policy", "test", ip, ip)
 	}
-	warns := func(r lab.Result, want string) {
+	warns := func(r lab.Result, output, want string) {
 		t.Helper()
-		if r.RC != 0 || r.Stdout != "" || !regexp.MustCompile("^"+want+"$").MatchString(r.Stderr) {
+		if r.RC != 0 || !strings.HasPrefix(r.Stdout, output) || !regexp.MustCompile("^"+want+"$").MatchString(r.Stderr) {
 			t.Errorf("want the warnings %q: %v", want, r)
 		}
 	}
-	warns(hosts[0].Policy("default deny\n"), "")
+	warns(hosts[0].Policy("default deny\n"), "no policy was enforced before\n", "")
 	for _, h := range hosts {
 		if got := run(t, h, "policy", "show"); got != "default deny\n" {
 			t.Errorf("host%d has %q", h.Index, got)
@@ -37,7 +37,7 @@ func TestPolicyIsConfirmed(t *testing.T) {
 	must(t, err)
 	defer resume()
 	const stopped = `WARNING: host3 has not confirmed the change, and may still apply the policy before: it is not reachable; .*\n`
-	warns(hosts[0].Policy("deny * -> * 22\ndefault allow\n"),
+	warns(hosts[0].Policy("deny * -> * 22\ndefault allow\n"), "- default deny\n+ deny * -> * 22\n+ default allow\n",
 		`WARNING: line 1: 22 is the number of an IP protocol here, not a port; did you mean 'deny \* -> \* tcp 22'\?\n`+
 			`WARNING: host2 has not confirmed the change.*\n`+stopped)
 }

@@ -13,6 +13,8 @@ var (
 	// AuditPolicy sets a policy that denies nothing. Beside an enforced one, which stays, it is a draft. It has a route of its own, because
 	// an earlier daemon would ignore a parameter.
 	AuditPolicy = Op[PolicySource, Warnings]{Route: "PUT /policy/audit"}
+	// PreviewPolicy compares a policy with the enforced one, and changes nothing.
+	PreviewPolicy = Op[PolicySource, PolicyChange]{Route: "POST /policy/preview"}
 	// ClearPolicy removes the policy, which allows all traffic.
 	ClearPolicy = Op[None, Warnings]{Route: "DELETE /policy"}
 	// UndoPolicy sets the policy that the present one has replaced.
@@ -32,6 +34,17 @@ var (
 // PolicySource is a policy as the user wrote it.
 type PolicySource struct {
 	Text string `form:"text"`
+}
+
+// PolicyChange is what enforcing a policy would change.
+type PolicyChange struct {
+	First          bool     // no policy is enforced, so no statements are compared
+	Removed, Added []string // statements
+	Reordered      bool     // the rules that stay have another order
+	NoIncoming     []string // the running services that lose all connections to them
+	NoOutgoing     []string // those that lose all connections from them
+	Incomplete     bool     // time ran out before all services were examined
+	Doubts         []string // the warnings of SetPolicy that need no other host
 }
 
 // Flow is traffic between two containers, as the user named them.

@@ -53,7 +53,7 @@ var examples = map[string][]string{
 	"ping":             {"weave ping -c 1 web"},
 	"dial":             {"weave dial db 5432"},
 	"nc":               {"echo PING | weave nc redis 6379"},
-	"policy set":       {"weave policy set --audit shop.policy"},
+	"policy set":       {"weave policy set --dry-run shop.policy", "weave policy set --audit shop.policy"},
 	"policy suggest":   {"weave policy suggest --for 10m > shop.policy"},
 	"policy show":      {"weave policy show > shop.policy"},
 	"policy clear":     {"weave policy clear"},

@@ -27,18 +27,12 @@ func (inv *invocation) policySubcommands() []*cli.Command {
 	return []*cli.Command{
 		{
 			Name: "set", ArgsUsage: "<file>", Usage: "replace the policy by a file; - is standard input",
-			Flags: []cli.Flag{&cli.BoolFlag{Name: "audit", Usage: "keep the policy in force; 'weave flows --denied' lists what this one would deny"}},
-			Action: func(c *cli.Context) error {
-				text, err := readPolicy(c.Context, c.Args().First())
-				if err != nil {
-					return err
-				}
-				op := api.SetPolicy
-				if c.Bool("audit") {
-					op = api.AuditPolicy
-				}
-				return client.Do(c.Context, inv.Client(), op, api.PolicySource{Text: text})
+			Flags: []cli.Flag{
+				&cli.BoolFlag{Name: "audit", Usage: "keep the policy in force; 'weave flows --denied' lists what this one would deny"},
+				&cli.BoolFlag{Name: "dry-run", Usage: "only print what would change"},
 			},
+			Description: "It prints the statements that change, and the running services that lose all incoming or all outgoing connections.",
+			Action:      inv.setPolicy,
 		},
 		inv.suggestCommand(),
 		{
@@ -83,6 +77,31 @@ func (inv *invocation) policySubcommands() []*cli.Command {
 			Description: "The exit code is 2 if the policy denies it.", Action: inv.testPolicy,
 		}),
 	}
+}
+
+// setPolicy sets or audits a policy, and prints how it differs from the one that was enforced.
+func (inv *invocation) setPolicy(c *cli.Context) error {
+	text, err := readPolicy(c.Context, c.Args().First())
+	if err != nil {
+		return err
+	}
+	source := api.PolicySource{Text: text}
+	enforce := !c.Bool("audit") && !c.Bool("dry-run")
+	change, err := client.Call(c.Context, inv.Client(), api.PreviewPolicy, source)
+	switch {
+	case api.KindOf(err) == api.KindUnsupported && enforce: // an audit fails instead, because such a daemon would lift the enforced policy
+		return client.Do(c.Context, inv.Client(), api.SetPolicy, source)
+	case err != nil:
+	case c.Bool("dry-run"):
+		for _, doubt := range change.Doubts {
+			inv.Warn("%s", doubt)
+		}
+	case enforce:
+		err = client.Do(c.Context, inv.Client(), api.SetPolicy, source)
+	default:
+		err = client.Do(c.Context, inv.Client(), api.AuditPolicy, source)
+	}
+	return inv.Print(render.PolicyChange(change, enforce), err)
 }
 
 // testPolicy prints the policy's verdict on a connection. A denial has its own exit code.

@@ -35,6 +35,7 @@ func (l *Enforcer) Operations(j Judge) []api.Handler {
 		api.AuditPolicy.By(func(ctx context.Context, q api.PolicySource) (api.Warnings, error) {
 			return l.setPolicy(ctx, q.Text, true)
 		}),
+		api.PreviewPolicy.By(l.previewPolicy),
 		api.Query(api.ClearPolicy, l.ClearPolicy),
 		api.Query(api.UndoPolicy, l.undoPolicy),
 		confirmChange.By(l.confirm),

@@ -68,6 +68,39 @@ func Verdict(v api.PolicyVerdict) string {
 	return b.String()
 }
 
+// PolicyChange returns the output of `weave policy set`. enforced is false for an audit or a dry run.
+func PolicyChange(c api.PolicyChange, enforced bool) string {
+	var lines []string
+	for _, s := range c.Removed {
+		lines = append(lines, "- "+s)
+	}
+	for _, s := range c.Added {
+		lines = append(lines, "+ "+s)
+	}
+	switch {
+	case c.First:
+		lines = append(lines, "no policy was enforced before")
+	case c.Reordered:
+		lines = append(lines, "the order of the rules differs")
+	case len(lines) == 0:
+		lines = append(lines, "the statements are those of the enforced policy")
+	}
+	lose := "would lose"
+	if enforced {
+		lose = "lost"
+	}
+	if len(c.NoIncoming) > 0 {
+		lines = append(lines, lose+" all incoming connections: "+OneLine(strings.Join(c.NoIncoming, ", ")))
+	}
+	if len(c.NoOutgoing) > 0 {
+		lines = append(lines, lose+" all outgoing connections: "+OneLine(strings.Join(c.NoOutgoing, ", ")))
+	}
+	if c.Incomplete {
+		lines = append(lines, "there are too many services to examine all; ask 'weave policy test' about the others")
+	}
+	return Lines(lines)
+}
+
 // ownPolicy returns the part of `weave policy status` about weave's own policy.
 func ownPolicy(s api.PolicyStatus) string {
 	if s.Default == "" && s.Fault == "" {

@@ -242,6 +242,34 @@ func TestAuditedFlowsCountOnce(t *testing.T) {
 	}
 }
 
+// A draft's denials come from the traffic that has passed, also while nobody watches. It explains no dropped packet.
+func TestDraft(t *testing.T) {
+	const enforced = "deny * -> * tcp 81\ndefault allow\n"
+	withRig(t, func(r *rig) {
+		r.set(filter.WithDraft(enforced, "allow * -> * tcp 81,82\ndefault deny\n"))
+		for _, one := range r.recorders {
+			go one.Run(r.t.Context())
+		}
+		r.after(idleInterval + time.Second)
+		r.count(1, 80, tally.Seen)
+		r.count(1, 81, tally.Seen, tally.Denied)
+		r.count(1, 82, tally.Seen)
+		r.count(1, 83, tally.Denied)
+		r.after(idleInterval)
+		r.watch(api.FlowsRequest{Denied: true})
+		r.shows("web 80 1 would-deny default deny", "web 81 1 denied deny * -> * tcp 81")
+		for _, want := range []bool{true, false} {
+			r.locked(func() {
+				if r.sources[0].counting != want {
+					t.Errorf("the host counts all traffic: %v, want %v", !want, want)
+				}
+			})
+			r.set(enforced)
+			r.after(2 * time.Second)
+		}
+	})
+}
+
 // A new container's flows wait for its name, and the next owner of its address has flows of its own.
 func TestNames(t *testing.T) {
 	withRig(t, func(r *rig) {
