@@ -53,7 +53,8 @@ func subtract(statements, others []string) (missing, commonRules []string) {
 func (m *Members) Connects(a netip.Addr, peers []netip.Addr, inbound bool) bool {
 	peers = slices.DeleteFunc(slices.Clone(peers), func(p netip.Addr) bool { return p == a || p.Is4() != a.Is4() })
 	for _, r := range m.doc.Rules {
-		near, far := r.From, r.To
+		near := r.From
+		far := r.To
 		if inbound {
 			near, far = far, near
 		}

@@ -32,11 +32,15 @@ func (l *Enforcer) testDraft(v *api.PolicyVerdict, from, to end, proto uint8, po
 	if verdict.Action == filter.Allow {
 		return
 	}
-	v.Audited, v.Draft = true, true
-	v.From.Groups, v.To.Groups = verdict.From, verdict.To
-	v.Line, v.Rule = 0, ""
+	v.Audited = true
+	v.Draft = true
+	v.From.Groups = verdict.From
+	v.To.Groups = verdict.To
+	v.Line = 0
+	v.Rule = ""
 	if verdict.Rule >= 0 {
-		v.Line, v.Rule = draft.Rules[verdict.Rule].Line, draft.RuleText(verdict.Rule)
+		v.Line = draft.Rules[verdict.Rule].Line
+		v.Rule = draft.RuleText(verdict.Rule)
 	}
 }
 
