@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -128,7 +129,7 @@ func (t *policyTable) changeMembers(list []runtime.PolicyChange) error {
 		t.policy.Members[c.Side] = withMember(t.policy.Members[c.Side], c)
 	}
 	if t.written != nil {
-		err := t.fw.commit(t.memberChanges(list))
+		err := t.writeMembers(list)
 		if err == nil {
 			return nil
 		}
@@ -140,8 +141,8 @@ func (t *policyTable) changeMembers(list []runtime.PolicyChange) error {
 	return nil
 }
 
-// memberChanges applies changes to t.written and returns the batch that applies them to the table.
-func (t *policyTable) memberChanges(list []runtime.PolicyChange) *nft.Batch {
+// writeMembers applies changes to t.written and to the table. It then begins a generation if they may forbid a flow that the table has.
+func (t *policyTable) writeMembers(list []runtime.PolicyChange) error {
 	b := t.table().Batch()
 	// An allowed flow can become forbidden, unless members were only added and the policy has only allow rules and denies by default.
 	recheck := t.policy.Allow || slices.ContainsFunc(t.policy.Rules, func(r runtime.PolicyRule) bool { return !r.Allow })
@@ -149,11 +150,15 @@ func (t *policyTable) memberChanges(list []runtime.PolicyChange) *nft.Batch {
 		recheck = recheck || !c.Added
 		t.written.change(b, c)
 	}
+	reach := t.written.reach
 	t.written.setReach(b, t.reachable(t.written))
-	if recheck {
-		t.nextGeneration(b)
+	if err := t.fw.commit(b); err != nil || !recheck {
+		return err
 	}
-	return b
+	if maps.Equal(reach, t.written.reach) && !t.mayHaveJudged(list) { // the rules do not see a hairpin
+		return nil
+	}
+	return t.nextGeneration()
 }
 
 // withMember applies a change to a list of members, in place.
@@ -323,7 +328,7 @@ func (t *policyTable) writeAll(seen nft.Contents, replace bool, plan runtime.Pol
 // replace deletes the table and writes p in one transaction, so that a failure leaves the old one. The sets of ranges cannot come first
 // here, so it then makes every flow be judged again.
 func (t *policyTable) replace(p *program) error {
-	all, recheck := t.table().Batch(), t.table().Batch()
+	all := t.table().Batch()
 	all.DelTable()
 	all.Append(p.early)
 	all.Append(p.Batch)
@@ -331,8 +336,7 @@ func (t *policyTable) replace(p *program) error {
 		return err
 	}
 	t.written = p.after
-	t.nextGeneration(recheck)
-	return t.fw.commit(recheck)
+	return t.nextGeneration()
 }
 
 // PolicyCounts returns the counters of the policy's rules by their text, and the other counters by name, summed over all segments.

@@ -54,6 +54,7 @@ func TestPolicyTable(t *testing.T) {
 	flow.AddElements("flows4", nft.Element{Key: make([]byte, 20)})
 	fast := func() string { return fmt.Sprint("fast4-", h.policy.generation) }
 	flow.AddElements(fast(), nft.Element{Key: make([]byte, 20)})
+	flow.AddElements(fmt.Sprint("seen4-", h.policy.generation), nft.Element{Key: addrs("10.2.1.1")[0].AsSlice()})
 	must(t, h.commit(flow))
 	must(t, h.ChangeMembers([]runtime.PolicyChange{{Side: 1, Addr: addrs("10.2.1.9")[0], Added: true}, {Side: 1, Addr: addrs("10.2.1.1")[0]}, {Side: 2, Addr: addrs("fd01::7")[0], Added: true}}))
 	if v4, v6, fast := elements("members4"), elements("members6"), elements(fast()); v4 != 2 || v6 != 2 || fast != 0 {

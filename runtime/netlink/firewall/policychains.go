@@ -36,6 +36,7 @@ func (p *program) remembered() {
 	p.generationSets()
 	for _, f := range p.families() {
 		p.known(f)
+		p.seeing(f)
 		p.closing(f, false)
 		p.closing(f, true)
 		p.fragments(f)

@@ -24,6 +24,7 @@ import (
 //	       └► first4            accepts essential protocols, DNS, and ICMP errors about flows
 //	            ├► redo4        judges the reply to an older flow by again4, which has the rules reversed
 //	            └► rules4       the policy's rules in the order of its plan (runtime.PlanPolicy), then the default
+//	                 │  seeing4 records the addresses, see policyseen.go
 //	                 │  run4-…  a run of rules, named after its content
 //	                 ├► denied4      counts the packet by client and service, and drops it
 //	                 └► allowed4     records the flow
@@ -240,6 +241,11 @@ func (p *program) dynamicSet(f *family, kind string) nft.Set {
 		s.KeyType, s.KeyLen = nft.Concat(f.Type, nft.TypeProto, nft.TypePort), f.Size+8
 	case "crowdrate", "spillrate":
 		s.KeyType, s.KeyLen, s.Timeout = f.Type, f.Size, time.Second
+	case "seen":
+		s.KeyType, s.KeyLen, s.Timeout = f.Type, f.Size, 0
+		s.Size = seenSize
+	case "unseen":
+		s.KeyType, s.KeyLen, s.Timeout = nft.TypeProto, 1, 0
 	case "midway":
 		s.KeyType, s.KeyLen, s.Timeout = nft.TypeProto, 1, midwayTime
 	case "inflight":
@@ -251,7 +257,7 @@ func (p *program) dynamicSet(f *family, kind string) nft.Set {
 // generationSets registers the dynamic sets of the present generation.
 func (p *program) generationSets() {
 	for _, f := range families {
-		for _, kind := range []string{"fast", crowdSet.kind, spillSet.kind, "renewed"} {
+		for _, kind := range []string{"fast", crowdSet.kind, spillSet.kind, "renewed", "seen", "unseen"} {
 			s := p.dynamicSet(f, kind)
 			s.Name = p.current(f, kind)
 			p.constants[s.Name] = constantSet{spec: s}

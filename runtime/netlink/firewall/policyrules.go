@@ -38,6 +38,7 @@ func (w variant) chain() string {
 
 // rules generates the policy's rules and its default.
 func (p *program) rules(w variant) {
+	p.rule(w.chain(), nft.Jump(w.set("seeing")))
 	p.parts(w, w.chain(), nil, p.plan.Parts)
 	p.rule(w.chain(), w.ending(countDefault, p.policy.Allow))
 }

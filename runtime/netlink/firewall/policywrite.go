@@ -68,8 +68,9 @@ func (t *policyTable) emptyProgram() *program {
 	}
 }
 
-// nextGeneration adds the changes to a batch that make every flow be judged again.
-func (t *policyTable) nextGeneration(b *nft.Batch) {
+// nextGeneration makes every flow be judged again.
+func (t *policyTable) nextGeneration() error {
+	b := t.table().Batch()
 	was := t.emptyProgram()
 	was.generationSets()
 	t.generation++
@@ -88,6 +89,7 @@ func (t *policyTable) nextGeneration(b *nft.Batch) {
 		b.DelSet(name)
 		delete(t.written.constants, name)
 	}
+	return t.fw.commit(b)
 }
 
 // newProgram generates the desired contents of the table. before is what the table has, or empty if that is unknown.

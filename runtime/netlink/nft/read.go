@@ -294,6 +294,20 @@ func (c *Conn) ElementCounters(t Table, set string) (list []CountedElement, err 
 	return list, nil
 }
 
+// Contains reports whether a set has an element. A missing set has none.
+func (c *Conn) Contains(t Table, set string, key []byte) (bool, error) {
+	_, err := c.sock.Execute(t.message(unix.NFT_MSG_GETSETELEM, 0, func(a *attrs) {
+		a.text(unix.NFTA_SET_ELEM_LIST_SET, set)
+		a.nest(unix.NFTA_SET_ELEM_LIST_ELEMENTS, func() {
+			a.nest(unix.NFTA_LIST_ELEM, func() { a.element(Element{Key: key}) })
+		})
+	}))
+	if err != nil && !errors.Is(err, unix.ENOENT) {
+		return false, fmt.Errorf("look into set %s: %w", set, err)
+	}
+	return err == nil, nil
+}
+
 func (c *Conn) sets(t Table) (names []string, err error) {
 	list, err := c.dump(t, unix.NFT_MSG_GETSET)
 	for _, set := range list {

@@ -65,6 +65,8 @@ func (b *Batch) AddSet(s Set) {
 		}
 		if s.Timeout > 0 {
 			a.u64(unix.NFTA_SET_TIMEOUT, uint64(s.Timeout.Milliseconds()))
+		}
+		if s.Flags&unix.NFT_SET_TIMEOUT != 0 {
 			a.u32(unix.NFTA_SET_GC_INTERVAL, uint32(SweepInterval.Milliseconds()))
 		}
 	})
