@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	mnl "github.com/mdlayher/netlink"
@@ -26,6 +27,10 @@ type flows struct {
 	changes *mnl.Conn // notifications for watchFlows
 	off     string    // why it is switched off, or ""
 	tunnels []int     // indexes of the kernel path's devices in the cache
+
+	// What is left for the end of ContinuePolicy:
+	switched atomic.Bool // a policy has begun or ended
+	leased   atomic.Bool // the caches may repeat verdicts that the policy does not give
 }
 
 func (f *flows) close() {
@@ -144,8 +149,8 @@ func (h *Host) grain() flowcache.Grain {
 	return flowcache.Addresses
 }
 
-// SetPolicy calls Firewall.SetPolicy, and adapts the flow caches when a policy begins or ends. It returns when no cache repeats a
-// verdict of the policy before.
+// SetPolicy calls Firewall.SetPolicy, and adapts the flow cache when a policy begins or ends. The policy is in force once ContinuePolicy is
+// done. Without segments, it is in force when SetPolicy returns.
 func (h *Host) SetPolicy(p *runtime.Policy) error {
 	had := h.HasPolicy()
 	err := h.Firewall.SetPolicy(p)
@@ -153,12 +158,23 @@ func (h *Host) SetPolicy(p *runtime.Policy) error {
 		h.mu.Lock()
 		h.updateFlows()
 		h.mu.Unlock()
+		h.flows.switched.Store(true)
+	}
+	h.flows.leased.Store(p != nil)
+	_, _ = h.ContinuePolicy(time.Time{}) // it writes nothing
+	return err
+}
+
+// ContinuePolicy calls Firewall.ContinuePolicy. It is done when no flow cache repeats a verdict of the policy before.
+func (h *Host) ContinuePolicy(deadline time.Time) (done bool, err error) {
+	done, err = h.Firewall.ContinuePolicy(deadline)
+	if done && h.flows.switched.Swap(false) {
 		h.CheckSegmentFlows()
 	}
-	if p != nil {
+	if done && h.flows.leased.Swap(false) {
 		time.Sleep(flowcache.Lease)
 	}
-	return err
+	return done, err
 }
 
 // CheckSegmentFlows switches the flow cache of each segment as its rules and programs require, whose changes nobody watches.

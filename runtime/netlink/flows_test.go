@@ -223,9 +223,9 @@ func TestFlowsOfShortConnections(t *testing.T) {
 			}
 		}
 		crosses("without rules", "000000")
-		must(t, h.SetPolicy(allowAll()))
+		setPolicy(t, h, allowAll())
 		crosses("with a policy", "100111")
-		must(t, h.SetPolicy(nil))
+		setPolicy(t, h, nil)
 		crosses("after the policy", "000000")
 		must(t, nft.Commit(r.host.ns.NS, portRule(9)))
 		must(t, r.host.repairAllRules())

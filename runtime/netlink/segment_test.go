@@ -83,7 +83,7 @@ func TestSegmentInterfaces(t *testing.T) {
 	if mac, addresses, present, err := two.Interface(target); err != nil || !present || mac.IsZero() || len(addresses) != 1 {
 		t.Errorf("%v %v %v %v", mac, addresses, present, err)
 	}
-	must(t, h.SetPolicy(samplePolicy()))
+	setPolicy(t, h, samplePolicy())
 	late := segment(t, h, 9)
 	must(t, h.ChangeMembers([]runtime.PolicyChange{{Side: 1, Addr: netip.MustParseAddr("10.1.1.1"), Added: true}}))
 	for _, s := range []*Host{h, two, late} {
@@ -91,7 +91,7 @@ func TestSegmentInterfaces(t *testing.T) {
 			t.Errorf("segment %d: the policy has %d members", s.segment, n)
 		}
 	}
-	must(t, h.SetPolicy(nil))
+	setPolicy(t, h, nil)
 	if hasTable(t, two, "weave-policy") {
 		t.Error("the policy is still there")
 	}

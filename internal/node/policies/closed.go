@@ -50,6 +50,7 @@ func (l *Enforcer) checkInForce(e policy.Endpoint) error {
 	r := l.refusalFor(e)
 	if r.Err != nil && !r.Allowed {
 		l.retry()
+		l.finishWriting()
 		r = l.refusalFor(e)
 	}
 	if r.Err != nil && !r.Allowed {

@@ -62,6 +62,7 @@ func (l *Enforcer) confirm(ctx context.Context, c change) (reply confirmation, e
 	ended := func() bool {
 		held := l.core.Held(origin)
 		has := l.core.Document().Version >= c.Policy && (c.Endpoints == 0 || held.Incarnation == c.Incarnation && held.Version >= c.Endpoints)
+		has = has && l.writing.done == nil
 		if has {
 			arrived <- confirmation{Fault: l.trouble()}
 		}

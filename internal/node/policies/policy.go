@@ -58,6 +58,7 @@ type Enforcer struct {
 	gone      []peer.Name
 	dirty     map[peer.Name]bool // peers whose endpoints are not saved yet
 	due       policyTimes
+	writing   writing
 	user      policyUser
 	members   *filter.Members
 	allowed   allowed
@@ -132,6 +133,7 @@ type policyReply struct {
 	verdict   api.PolicyVerdict
 	document  policy.Document
 	endpoints gossip.Held
+	written   <-chan struct{} // see inForce
 	err       error
 }
 
@@ -168,12 +170,17 @@ func (l *Enforcer) noteSaved(err error) {
 func (l *Enforcer) Run(ctx context.Context) error {
 	defer l.save()
 	defer l.laggards.stop()
+	defer l.finishWriting()
+	l.writing.turn = writingTurn
 	l.Touch(api.HostOwner) // the first pass reads all endpoints
 	return l.loop.Run(ctx)
 }
 
 // deadline returns the earliest time at which work is due, or the zero time.
 func (l *Enforcer) deadline() time.Time {
+	if l.writing.done != nil {
+		return time.Now()
+	}
 	var first time.Time
 	for _, t := range []time.Time{l.core.Deadline(), l.due.save, l.due.retry, l.due.count} {
 		if !t.IsZero() && (first.IsZero() || t.Before(first)) {
@@ -203,7 +210,12 @@ func (l *Enforcer) step(now time.Time, in any) (fx effects) {
 	switch in := in.(type) {
 	case policy.Set:
 		r.document = l.core.Document()
+		r.written = l.writing.done
 	case policy.Yield:
+		r.written = l.writing.done
+	case policy.Tick:
+		l.continueWriting()
+		fx.Reply = nil
 	case inspection:
 		in()
 	case catchUp:
@@ -211,6 +223,7 @@ func (l *Enforcer) step(now time.Time, in any) (fx effects) {
 			fx.Send = append(fx.Send, l.feed(now, change.(policy.Input))...)
 		}
 		r.endpoints = l.core.Held(l.Name)
+		r.written = l.writing.done
 	case statusQuestion:
 		r.status = l.Show()
 	case testQuestion:
@@ -227,7 +240,7 @@ func (l *Enforcer) runDue(now time.Time) {
 	if !l.due.save.IsZero() && now.After(l.due.save) {
 		l.save()
 	}
-	if !l.due.retry.IsZero() && now.After(l.due.retry) {
+	if !l.due.retry.IsZero() && now.After(l.due.retry) && l.writing.done == nil {
 		l.retry()
 	}
 	if l.doc != nil && now.After(l.due.count) {

@@ -160,7 +160,7 @@ func (l *Enforcer) TestPolicy(ctx context.Context, f api.Flow) (api.PolicyVerdic
 // ask submits a request to the loop and waits for the reply.
 func (l *Enforcer) ask(ctx context.Context, in any) (policyReply, error) {
 	r, err := l.loop.Call(ctx, in)
-	return r, cmp.Or(err, r.err)
+	return r, cmp.Or(err, r.err, r.inForce(ctx))
 }
 
 // Show reads the counters and returns the policy's status. If there is a policy, it also publishes the status in Shown.

@@ -48,9 +48,9 @@ func (l *Enforcer) applyDocument() {
 func (l *Enforcer) enforce() error {
 	switch {
 	case l.Bridge != nil && l.doc == nil:
-		return l.Bridge.SetPolicy(nil)
+		return l.beginWriting(nil)
 	case l.Bridge != nil:
-		return l.Bridge.SetPolicy(KernelPolicy(l.doc, l.members))
+		return l.beginWriting(KernelPolicy(l.doc, l.members))
 	case l.doc == nil:
 		l.Data.Policy.Store(nil)
 		return nil

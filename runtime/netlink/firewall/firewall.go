@@ -49,6 +49,7 @@ type Firewall struct {
 	policy      *policyTable
 	pods        map[podTable]*policyTable
 	segments    map[uint16]*Firewall
+	behind      map[uint16]bool // the segments that still have the policy before, see ContinuePolicy
 	gate        gate
 	observer    *Observer // nil while nothing is counted
 
@@ -78,30 +79,10 @@ func New(ns *netns.NS, bridge string, flowLimit uint32, log *slog.Logger) *Firew
 		guards: map[string]*guard{}, pods: map[podTable]*policyTable{}, segments: map[uint16]*Firewall{}, named: map[string][]string{},
 	}
 	fw.policy = &policyTable{fw: fw, log: log}
+	fw.behind = map[uint16]bool{}
 	fw.obstructed = make(chan struct{}, 1)
 	fw.stirred.Store(true)
 	return fw
-}
-
-// AddPolicySegment makes the firewall of a segment follow this one's policy, and includes it in the counters. After an error the segment
-// is added all the same.
-func (fw *Firewall) AddPolicySegment(number uint16, s *Firewall) error {
-	fw.mu.Lock()
-	defer fw.mu.Unlock()
-	fw.segments[number] = s
-	_ = nft.Remove(s.ns, s.observerTable()) // a daemon that crashed may have left it
-	s.unenforced.Store(fw.unenforced.Load())
-	if fw.policy.generation == 0 { // what an earlier daemon has left stays until the first SetPolicy
-		return nil
-	}
-	return s.SetPolicy(clonePolicy(fw.policy.policy))
-}
-
-// DropPolicySegment undoes AddPolicySegment. The segment's rules stay.
-func (fw *Firewall) DropPolicySegment(number uint16) {
-	fw.mu.Lock()
-	defer fw.mu.Unlock()
-	delete(fw.segments, number)
 }
 
 // RepairRules rewrites the rules that another program has removed or changed.

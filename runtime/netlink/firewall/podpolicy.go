@@ -65,7 +65,7 @@ func (fw *Firewall) podTables(name string) (out []*policyTable) {
 	for _, routed := range []bool{false, true} {
 		t := podTable{"-" + name, routed}
 		if fw.pods[t] == nil {
-			fw.pods[t] = &policyTable{podTable: t, fw: fw, log: fw.log.With("policy", name), plain: fw.policy.plain, byName: fw.policy.byName}
+			fw.pods[t] = &policyTable{podTable: t, fw: fw, log: fw.log.With("policy", name), fallbacks: fw.policy.fallbacks}
 		}
 		out = append(out, fw.pods[t])
 	}

@@ -19,20 +19,25 @@ import (
 // policyTable keeps the nftables table of one policy. The Firewall's mutex guards it.
 type policyTable struct {
 	podTable // zero for the network's policy
-	fw       *Firewall
-	log      *slog.Logger
-	policy   *runtime.Policy // nil: none
-	written  *written        // what the kernel has; nil: unknown
-	refused  error           // why the last rewrite has failed; written is nil then
-	sides    sideNumbers
-	plain    bool // the kernel has no maps with ranges, so all rules are tried in order
-	byName   bool // the kernel cannot match a port's bridge, so ports are matched by name
+	fallbacks
+	fw      *Firewall
+	log     *slog.Logger
+	policy  *runtime.Policy // nil: none
+	written *written        // what the kernel has; nil: unknown
+	refused error           // why the last rewrite has failed; written is nil then
+	sides   sideNumbers
 
 	generation uint64 // counts the changes that may forbid an allowed flow
 
-	unrecorded bool // the kernel cannot record denials
-	denials    tallyReader
-	unread     []tally.Count // denials from a table that was removed
+	denials tallyReader
+	unread  []tally.Count // denials from a table that was removed
+}
+
+// fallbacks are the features that the kernel lacks.
+type fallbacks struct {
+	plain      bool // it has no maps with ranges, so all rules are tried in order
+	byName     bool // it cannot match a port's bridge, so ports are matched by name
+	unrecorded bool // it cannot record denials
 }
 
 // repair rewrites the table if it is not intact or another program has changed its elements. It removes a table that is not wanted.
@@ -83,20 +88,18 @@ func (t *policyTable) table() nft.Table {
 	return nft.Table{Family: family, Name: t.fw.bridge + cmp.Or(t.suffix, policySuffix)}
 }
 
-// SetPolicy atomically replaces the policy for the bridge and its segments; nil removes it. Flows that are still allowed continue, and
-// unchanged rules keep their counters. The caller must not use p afterwards. A failure closes the bridge, see
+// SetPolicy atomically replaces the bridge's policy; nil removes it. The segments get it from ContinuePolicy. Flows that are still allowed
+// continue, and unchanged rules keep their counters. The caller must not use p afterwards. A failure closes the bridge, see
 // runtime.PolicyRefusal.
 func (fw *Firewall) SetPolicy(p *runtime.Policy) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
-	errs := []error{fw.policy.set(p)}
-	for _, s := range fw.segments {
-		errs = append(errs, s.SetPolicy(clonePolicy(p)))
+	first := fw.policy.generation == 0
+	err := fw.policy.set(p)
+	if err != nil {
+		err = fmt.Errorf("set policy: %w", err)
 	}
-	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("set policy: %w", err)
-	}
-	return nil
+	return errors.Join(err, fw.leaveBehind(first))
 }
 
 // HasPolicy reports whether a policy may be in force, possibly that of an earlier daemon.
@@ -115,8 +118,10 @@ func (fw *Firewall) ChangeMembers(list []runtime.PolicyChange) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
 	errs := []error{fw.policy.changeMembers(list)}
-	for _, s := range fw.segments {
-		errs = append(errs, s.ChangeMembers(list))
+	for number, s := range fw.segments {
+		if !fw.behind[number] {
+			errs = append(errs, s.ChangeMembers(list))
+		}
 	}
 	return errors.Join(errs...)
 }
@@ -290,16 +295,16 @@ func (t *policyTable) writeSupported(seen nft.Contents, replace bool) error {
 	if !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.ENOENT) {
 		return err
 	}
-	plain, byName, unrecorded := t.plain, t.byName, t.unrecorded
+	had := t.fallbacks
 	for less := 1; less < 1<<3; less++ { // each bit gives up one feature
-		t.byName, t.plain, t.unrecorded = byName || less&1 != 0, plain || less&2 != 0, unrecorded || less&4 != 0
+		t.fallbacks = fallbacks{byName: had.byName || less&1 != 0, plain: had.plain || less&2 != 0, unrecorded: had.unrecorded || less&4 != 0}
 		if t.writeAll(seen, replace, t.plan()) == nil {
 			t.log.Info("the kernel lacks nftables features; policies use a fallback",
 				"linear_rules", t.plain, "ports_by_name", t.byName, "unrecorded_denials", t.unrecorded)
 			return nil
 		}
 	}
-	t.plain, t.byName, t.unrecorded = plain, byName, unrecorded
+	t.fallbacks = had
 	return err
 }
 
@@ -347,33 +352,27 @@ func (fw *Firewall) PolicyCounts() (map[string]runtime.PolicyCount, error) {
 		return nil, nil
 	}
 	sum := map[string]runtime.PolicyCount{}
-	err := fw.policy.addCounts(sum)
-	for _, s := range fw.segments {
-		s.mu.Lock()
-		err = errors.Join(err, s.policy.addCounts(sum))
-		s.mu.Unlock()
-	}
-	return sum, err
+	return sum, fw.policy.addCounts(sum, slices.Collect(maps.Values(fw.segments))...)
 }
 
-// addCounts adds the table's counters to sum.
-func (t *policyTable) addCounts(sum map[string]runtime.PolicyCount) error {
+// addCounts adds the counters of the table, and of those of the same name in segments, to sum.
+func (t *policyTable) addCounts(sum map[string]runtime.PolicyCount, segments ...*Firewall) (err error) {
 	if t.policy == nil {
 		return nil
-	}
-	counters, err := nft.Counters(t.fw.ns, t.table())
-	if errors.Is(err, unix.ENOENT) { // another program has just flushed the table
-		err = nil
 	}
 	texts := map[string]string{}
 	for i := range t.policy.Rules {
 		texts[counterName(t.policy.Rules[i].Text)] = t.policy.Rules[i].Text
 	}
-	for name, c := range counters {
-		if text, ok := texts[name]; ok {
-			name = text
+	for _, fw := range append(segments, t.fw) {
+		counters, failed := nft.Counters(fw.ns, t.table())
+		if !errors.Is(failed, unix.ENOENT) { // another program has just flushed the table, or the segment is behind
+			err = errors.Join(err, failed)
 		}
-		sum[name] = runtime.PolicyCount{Packets: sum[name].Packets + c.Packets, Bytes: sum[name].Bytes + c.Bytes}
+		for name, c := range counters {
+			name = cmp.Or(texts[name], name)
+			sum[name] = runtime.PolicyCount{Packets: sum[name].Packets + c.Packets, Bytes: sum[name].Bytes + c.Bytes}
+		}
 	}
 	return err
 }
