@@ -28,6 +28,10 @@
 // boundaries chosen by hash, so a small edit changes few chains. A chain is named after the hash of its content. If an incremental update
 // is impossible, the table is rebuilt.
 //
+// Each separate network is a namespace, and has a table of its own. The loop writes these in turns between its inputs (writing.go), so it
+// answers meanwhile, and a later policy overtakes an earlier one. Commands, confirmations and Admit wait for the last table. At the start, a
+// network keeps the table of the daemon before until its turn, so frames do not wait for it.
+//
 // The rules record flows in sets with timeouts, because many kernels lack connection tracking for bridges. Replies therefore pass, and a
 // packet of an established flow costs one or two lookups. The table hooks into the bridge's forward, input and output, so it covers every
 // port, whichever path carries frames to other hosts. Packets for the host itself are filtered in prerouting, before NAT can change their
@@ -37,7 +41,8 @@
 // a policy, and a lock-free table lookup with one.
 //
 // A change of the policy or its members keeps the flow table, but each flow is evaluated again on its next packet; a reply is evaluated by
-// the rules for the opposite direction. This package's tests send the same frames through both enforcers and compare the verdicts.
+// the rules for the opposite direction. After a change of members, only a table that has judged a changed address does that. This
+// package's tests send the same frames through both enforcers and compare the verdicts.
 //
 // The policy fails closed (closed.go). Admit refuses an endpoint that it cannot cover. For what runs already, the firewall closes a bridge
 // whose table the kernel refuses (runtime.PolicyRefusal), and two added rules deny the addresses beyond the limits of endpoints. lapses.go

@@ -17,5 +17,8 @@
 // Policies track flows in dynamic sets. Many kernels lack nf_conntrack_bridge, and it would send every frame through the host's connection
 // tracking.
 //
+// Each segment has a Firewall of its own, which follows the host's policy (policysegments.go). A change of members costs its table only
+// set elements, unless the table has judged a changed address (policyseen.go).
+//
 // Which rules are wanted is decided in package runtime. The tables of the kernel path belong to package fastdp.
 package firewall
