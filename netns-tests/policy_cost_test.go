@@ -1,0 +1,165 @@
+package netnstests
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"weave.example/weave/internal/testing/area"
+	"weave.example/weave/netns-tests/lab"
+)
+
+// A networkPair is two containers that are both in the networks 1 to count of one host.
+type networkPair struct {
+	host     *lab.Host
+	from, to *lab.Container
+	count    int
+}
+
+func newNetworkPair(t *testing.T, h *lab.Host, count int) networkPair {
+	t.Helper()
+	var ends []*lab.Container
+	for end := range 2 {
+		c, err := h.NewContainer()
+		must(t, err)
+		for network := 1; network <= count; network++ {
+			plug(t, h.RunDir, "POST", c.Path(), network, fmt.Sprintf("10.2.%d.%d/24", network, end+1))
+		}
+		ends = append(ends, c)
+	}
+	return networkPair{h, ends[0], ends[1], count}
+}
+
+// server returns the second container's address in a network.
+func (p networkPair) server(network int) string { return fmt.Sprintf("10.2.%d.2", network) }
+
+// denied returns an error if a ping passes in a network.
+func (p networkPair) denied(network int) error {
+	if _, err := p.from.Ping(p.server(network), 56, 200*time.Millisecond); err == nil {
+		return fmt.Errorf("a ping passes in network %d, want it denied", network)
+	}
+	return nil
+}
+
+// nft runs the command nft in a network's namespace.
+func (p networkPair) nft(t *testing.T, network int, command string) lab.Result {
+	segment := filepath.Join(p.host.RunDir, fmt.Sprintf("segment-%d.netns", network))
+	return p.host.Run(t.Context(), nil, "", "nsenter", "--net="+segment, "nft", command)
+}
+
+// With 51 networks and 4,001 rules the daemon answers while it writes the tables, starts again after a crash, and takes a policy clear.
+// Each command overtakes the one before, so only a few of the tables are ever written.
+func TestPolicyInManyNetworks(t *testing.T) {
+	area.In(t, area.Long)
+	t.Parallel()
+	h := mesh(t, lab.Config{Hosts: 1}).Hosts[0]
+	p := newNetworkPair(t, h, 51)
+	good(t, h.Policy("default deny\n"))
+	var large strings.Builder
+	for i := range 4001 {
+		fmt.Fprintf(&large, "allow 10.2.0.0/16 -> * tcp %d\n", 1000+i)
+	}
+	large.WriteString("default deny\n")
+	answersMeanwhile := func(when string) {
+		t.Helper()
+		eventually(t, settle, func() error {
+			if r := h.Weave("policy", "show"); r.Stdout != large.String() {
+				return fmt.Errorf("%s: policy show prints %d bytes and %q, want the large policy", when, len(r.Stdout), r.Stderr)
+			}
+			if r := h.Weave("status"); r.RC != 0 {
+				return fmt.Errorf("%s: %v", when, r)
+			}
+			return nil
+		})
+		for network := 1; network <= p.count; network++ {
+			if r := p.nft(t, network, "list chain bridge weave-policy rules4"); r.RC == 0 && !strings.Contains(r.Stdout, "dport") {
+				must(t, p.denied(network))
+				return
+			}
+		}
+		t.Fatalf("%s: the daemon has answered only after it has written all tables", when)
+	}
+
+	set := make(chan lab.Result, 1)
+	go func() { set <- h.Policy(large.String()) }()
+	answersMeanwhile("during policy set")
+	pid, err := h.DaemonPID()
+	must(t, err, kill(pid))
+	if r := <-set; r.RC == 0 {
+		t.Errorf("policy set has succeeded before all networks had the policy: %v", r)
+	}
+	answersMeanwhile("after a crash")
+
+	run(t, h, "policy", "clear")
+	for network := 1; network <= p.count; network++ {
+		_, err := p.from.Ping(p.server(network), 56, soon)
+		must(t, err)
+	}
+}
+
+// A daemon rewrites the tables that it finds in its networks without a command. A network that has lost its table gets one before the
+// daemon answers.
+func TestPolicyInNetworksAfterRestart(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	h := mesh(t, lab.Config{Hosts: 1}).Hosts[0]
+	p := newNetworkPair(t, h, 2)
+	good(t, h.Policy("default deny\n"))
+	run(t, h, "stop")
+	good(t, p.nft(t, 1, "delete table bridge weave-policy"))
+	good(t, p.nft(t, 2, "insert rule bridge weave-policy forward accept"))
+	pings(t, p.from, p.server(1), soon)
+	pings(t, p.from, p.server(2), soon)
+	launch(t, h, "--resume")
+	must(t, p.denied(1))
+	eventually(t, soon, func() error { return p.denied(2) })
+}
+
+// An upgrade replaces the tables of the previous release in all networks, and no denied packet passes meanwhile.
+func TestPolicyInNetworksOfEarlierRelease(t *testing.T) {
+	area.In(t, area.Releases)
+	t.Parallel()
+	h := newLab(t, lab.Config{Hosts: 1}).Hosts[0]
+	h.Bin = releaseBinary(t, previousRelease)
+	launch(t, h)
+	p := newNetworkPair(t, h, 3)
+	good(t, h.Policy("allow * -> 10.2.1.2 icmp\ndefault deny\n"))
+	inbox, err := p.to.Listen(":4000")
+	must(t, err)
+	defer inbox.Close()
+	passed := make(chan error, 1)
+	upgraded := make(chan struct{})
+	go func() {
+		defer close(passed)
+		for network := 0; t.Context().Err() == nil; network++ {
+			_ = p.from.Send("", p.server(1+network%p.count)+":4000", "denied") // only an arrival matters
+			if from, err := inbox.Expect("denied", time.Millisecond); err == nil {
+				passed <- fmt.Errorf("a denied datagram has passed from %v", from)
+				return
+			}
+			select {
+			case <-upgraded:
+				return
+			default:
+			}
+		}
+	}()
+
+	run(t, h, "stop")
+	h.Bin = ""
+	launch(t, h, "--resume")
+	for network := 1; network <= p.count; network++ {
+		eventually(t, soon, func() error {
+			if r := p.nft(t, network, "list chain bridge weave-policy seeing4"); r.RC != 0 {
+				return fmt.Errorf("network %d has the table of the previous release: %v", network, r)
+			}
+			return nil
+		})
+	}
+	close(upgraded)
+	must(t, <-passed)
+	pings(t, p.from, p.server(1), soon)
+	must(t, p.denied(2))
+}
