@@ -25,7 +25,8 @@ func finishPolicy(t *testing.T, h *Host) {
 // A daemon's first policy is written at once in a segment that has no table. Another segment keeps its table until its turn, and then gets
 // the members that have changed meanwhile.
 func TestSegmentsBehind(t *testing.T) {
-	hostPath, dir := newNamespace(t), t.TempDir()
+	hostPath := newNamespace(t)
+	dir := t.TempDir()
 	h := segmentedHost(t, hostPath, dir)
 	segment(t, h, 1)
 	setPolicy(t, h, samplePolicy())
