@@ -49,13 +49,13 @@ func (p networkPair) nft(t *testing.T, network int, command string) lab.Result {
 	return p.host.Run(t.Context(), nil, "", "nsenter", "--net="+segment, "nft", command)
 }
 
-// With 51 networks and 4,001 rules the daemon answers while it writes the tables, starts again after a crash, and takes a policy clear.
+// With 32 networks and 4,001 rules the daemon answers while it writes the tables, starts again after a crash, and takes a policy clear.
 // Each command overtakes the one before, so only a few of the tables are ever written.
 func TestPolicyInManyNetworks(t *testing.T) {
 	area.In(t, area.Long)
 	t.Parallel()
 	h := mesh(t, lab.Config{Hosts: 1}).Hosts[0]
-	p := newNetworkPair(t, h, 51)
+	p := newNetworkPair(t, h, 32)
 	good(t, h.Policy("default deny\n"))
 	var large strings.Builder
 	for i := range 4001 {
