@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -18,20 +19,25 @@ import (
 // policyTable keeps the nftables table of one policy. The Firewall's mutex guards it.
 type policyTable struct {
 	podTable // zero for the network's policy
-	fw       *Firewall
-	log      *slog.Logger
-	policy   *runtime.Policy // nil: none
-	written  *written        // what the kernel has; nil: unknown
-	refused  error           // why the last rewrite has failed; written is nil then
-	sides    sideNumbers
-	plain    bool // the kernel has no maps with ranges, so all rules are tried in order
-	byName   bool // the kernel cannot match a port's bridge, so ports are matched by name
+	fallbacks
+	fw      *Firewall
+	log     *slog.Logger
+	policy  *runtime.Policy // nil: none
+	written *written        // what the kernel has; nil: unknown
+	refused error           // why the last rewrite has failed; written is nil then
+	sides   sideNumbers
 
 	generation uint64 // counts the changes that may forbid an allowed flow
 
-	unrecorded bool // the kernel cannot record denials
-	denials    tallyReader
-	unread     []tally.Count // denials from a table that was removed
+	denials tallyReader
+	unread  []tally.Count // denials from a table that was removed
+}
+
+// fallbacks are the features that the kernel lacks.
+type fallbacks struct {
+	plain      bool // it has no maps with ranges, so all rules are tried in order
+	byName     bool // it cannot match a port's bridge, so ports are matched by name
+	unrecorded bool // it cannot record denials
 }
 
 // repair rewrites the table if it is not intact or another program has changed its elements. It removes a table that is not wanted.
@@ -82,20 +88,18 @@ func (t *policyTable) table() nft.Table {
 	return nft.Table{Family: family, Name: t.fw.bridge + cmp.Or(t.suffix, policySuffix)}
 }
 
-// SetPolicy atomically replaces the policy for the bridge and its segments; nil removes it. Flows that are still allowed continue, and
-// unchanged rules keep their counters. The caller must not use p afterwards. A failure closes the bridge, see
+// SetPolicy atomically replaces the bridge's policy; nil removes it. The segments get it from ContinuePolicy. Flows that are still allowed
+// continue, and unchanged rules keep their counters. The caller must not use p afterwards. A failure closes the bridge, see
 // runtime.PolicyRefusal.
 func (fw *Firewall) SetPolicy(p *runtime.Policy) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
-	errs := []error{fw.policy.set(p)}
-	for _, s := range fw.segments {
-		errs = append(errs, s.SetPolicy(clonePolicy(p)))
+	first := fw.policy.generation == 0
+	err := fw.policy.set(p)
+	if err != nil {
+		err = fmt.Errorf("set policy: %w", err)
 	}
-	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("set policy: %w", err)
-	}
-	return nil
+	return errors.Join(err, fw.leaveBehind(first))
 }
 
 // HasPolicy reports whether a policy may be in force, possibly that of an earlier daemon.
@@ -114,8 +118,10 @@ func (fw *Firewall) ChangeMembers(list []runtime.PolicyChange) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
 	errs := []error{fw.policy.changeMembers(list)}
-	for _, s := range fw.segments {
-		errs = append(errs, s.ChangeMembers(list))
+	for number, s := range fw.segments {
+		if !fw.behind[number] {
+			errs = append(errs, s.ChangeMembers(list))
+		}
 	}
 	return errors.Join(errs...)
 }
@@ -128,7 +134,7 @@ func (t *policyTable) changeMembers(list []runtime.PolicyChange) error {
 		t.policy.Members[c.Side] = withMember(t.policy.Members[c.Side], c)
 	}
 	if t.written != nil {
-		err := t.fw.commit(t.memberChanges(list))
+		err := t.writeMembers(list)
 		if err == nil {
 			return nil
 		}
@@ -140,8 +146,8 @@ func (t *policyTable) changeMembers(list []runtime.PolicyChange) error {
 	return nil
 }
 
-// memberChanges applies changes to t.written and returns the batch that applies them to the table.
-func (t *policyTable) memberChanges(list []runtime.PolicyChange) *nft.Batch {
+// writeMembers applies changes to t.written and to the table. It then begins a generation if they may forbid a flow that the table has.
+func (t *policyTable) writeMembers(list []runtime.PolicyChange) error {
 	b := t.table().Batch()
 	// An allowed flow can become forbidden, unless members were only added and the policy has only allow rules and denies by default.
 	recheck := t.policy.Allow || slices.ContainsFunc(t.policy.Rules, func(r runtime.PolicyRule) bool { return !r.Allow })
@@ -149,11 +155,15 @@ func (t *policyTable) memberChanges(list []runtime.PolicyChange) *nft.Batch {
 		recheck = recheck || !c.Added
 		t.written.change(b, c)
 	}
+	reach := t.written.reach
 	t.written.setReach(b, t.reachable(t.written))
-	if recheck {
-		t.nextGeneration(b)
+	if err := t.fw.commit(b); err != nil || !recheck {
+		return err
 	}
-	return b
+	if maps.Equal(reach, t.written.reach) && !t.mayHaveJudged(list) { // the rules do not see a hairpin
+		return nil
+	}
+	return t.nextGeneration()
 }
 
 // withMember applies a change to a list of members, in place.
@@ -285,16 +295,16 @@ func (t *policyTable) writeSupported(seen nft.Contents, replace bool) error {
 	if !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.ENOENT) {
 		return err
 	}
-	plain, byName, unrecorded := t.plain, t.byName, t.unrecorded
+	had := t.fallbacks
 	for less := 1; less < 1<<3; less++ { // each bit gives up one feature
-		t.byName, t.plain, t.unrecorded = byName || less&1 != 0, plain || less&2 != 0, unrecorded || less&4 != 0
+		t.fallbacks = fallbacks{byName: had.byName || less&1 != 0, plain: had.plain || less&2 != 0, unrecorded: had.unrecorded || less&4 != 0}
 		if t.writeAll(seen, replace, t.plan()) == nil {
 			t.log.Info("the kernel lacks nftables features; policies use a fallback",
 				"linear_rules", t.plain, "ports_by_name", t.byName, "unrecorded_denials", t.unrecorded)
 			return nil
 		}
 	}
-	t.plain, t.byName, t.unrecorded = plain, byName, unrecorded
+	t.fallbacks = had
 	return err
 }
 
@@ -323,7 +333,7 @@ func (t *policyTable) writeAll(seen nft.Contents, replace bool, plan runtime.Pol
 // replace deletes the table and writes p in one transaction, so that a failure leaves the old one. The sets of ranges cannot come first
 // here, so it then makes every flow be judged again.
 func (t *policyTable) replace(p *program) error {
-	all, recheck := t.table().Batch(), t.table().Batch()
+	all := t.table().Batch()
 	all.DelTable()
 	all.Append(p.early)
 	all.Append(p.Batch)
@@ -331,8 +341,7 @@ func (t *policyTable) replace(p *program) error {
 		return err
 	}
 	t.written = p.after
-	t.nextGeneration(recheck)
-	return t.fw.commit(recheck)
+	return t.nextGeneration()
 }
 
 // PolicyCounts returns the counters of the policy's rules by their text, and the other counters by name, summed over all segments.
@@ -343,33 +352,27 @@ func (fw *Firewall) PolicyCounts() (map[string]runtime.PolicyCount, error) {
 		return nil, nil
 	}
 	sum := map[string]runtime.PolicyCount{}
-	err := fw.policy.addCounts(sum)
-	for _, s := range fw.segments {
-		s.mu.Lock()
-		err = errors.Join(err, s.policy.addCounts(sum))
-		s.mu.Unlock()
-	}
-	return sum, err
+	return sum, fw.policy.addCounts(sum, slices.Collect(maps.Values(fw.segments))...)
 }
 
-// addCounts adds the table's counters to sum.
-func (t *policyTable) addCounts(sum map[string]runtime.PolicyCount) error {
+// addCounts adds the counters of the table, and of those of the same name in segments, to sum.
+func (t *policyTable) addCounts(sum map[string]runtime.PolicyCount, segments ...*Firewall) (err error) {
 	if t.policy == nil {
 		return nil
-	}
-	counters, err := nft.Counters(t.fw.ns, t.table())
-	if errors.Is(err, unix.ENOENT) { // another program has just flushed the table
-		err = nil
 	}
 	texts := map[string]string{}
 	for i := range t.policy.Rules {
 		texts[counterName(t.policy.Rules[i].Text)] = t.policy.Rules[i].Text
 	}
-	for name, c := range counters {
-		if text, ok := texts[name]; ok {
-			name = text
+	for _, fw := range append(segments, t.fw) {
+		counters, failed := nft.Counters(fw.ns, t.table())
+		if !errors.Is(failed, unix.ENOENT) { // another program has just flushed the table, or the segment is behind
+			err = errors.Join(err, failed)
 		}
-		sum[name] = runtime.PolicyCount{Packets: sum[name].Packets + c.Packets, Bytes: sum[name].Bytes + c.Bytes}
+		for name, c := range counters {
+			name = cmp.Or(texts[name], name)
+			sum[name] = runtime.PolicyCount{Packets: sum[name].Packets + c.Packets, Bytes: sum[name].Bytes + c.Bytes}
+		}
 	}
 	return err
 }
