@@ -8,7 +8,7 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// A join opens the running containers of a host with a policy only with --force.
+// A join opens the running containers of a host with a policy only with --force, or once that policy is cleared.
 func TestJoinOpensNoContainers(t *testing.T) {
 	area.In(t, area.Hosts)
 	t.Parallel()
@@ -21,7 +21,7 @@ func TestJoinOpensNoContainers(t *testing.T) {
 	client, _ := attached(t, member, "10.2.0.1/24")
 	db1, _ := attached(t, h[1], "--name=db1", "10.2.0.11/24")
 	attached(t, h[2], "--name=db2", "10.2.0.12/24")
-	db3, _ := attached(t, h[3], "--name=db3", "10.2.0.13/24")
+	attached(t, h[3], "--name=db3", "10.2.0.13/24")
 	for _, host := range h[1:] {
 		good(t, host.Policy(policy))
 	}
@@ -45,12 +45,16 @@ func TestJoinOpensNoContainers(t *testing.T) {
 	good(t, h[2].Weave("join", "--force", invitationOf(t, member)))
 	pings(t, client, "10.2.0.12", settle)
 
-	mentions(t, h[3].Weave("connect", member.IP), db3.Name+" is cut off from the network weave, because this host's policy no longer protects it")
-	waitMesh(t, h...)
-	prints(t, db3.Name+" is cut off", h[3].Weave, "status")
+	const remedy = "would no longer protect its containers"
+	mentions(t, h[3].Weave("connect", member.IP), remedy)
+	run(t, h[3], "restart")
+	prints(t, remedy, h[3].Weave, "status")
+	prints(t, onlyText(policy), h[3].Weave, "policy", "show")
 	if _, err := client.Ping("10.2.0.13", 56, 200*time.Millisecond); err == nil {
 		t.Error("connect has opened db3")
 	}
-	run(t, h[3], "attach", "10.2.0.13/24", db3.Name)
+	attached(t, member) // the members go on meanwhile
+	run(t, h[3], "policy", "clear")
+	waitMesh(t, h...)
 	pings(t, client, "10.2.0.13", settle)
 }

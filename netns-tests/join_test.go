@@ -229,7 +229,7 @@ func TestNewcomersAtOnce(t *testing.T) {
 		launch(t, host)
 		c, _ := attached(t, host)
 		trials = append(trials, c)
-		good(t, host.Policy("default allow\n")) // a denial would cut the container off
+		good(t, host.Policy("default allow\n")) // a denial would keep the host out
 		run(t, host, "stop")
 	}
 	var all sync.WaitGroup

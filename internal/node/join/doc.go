@@ -16,8 +16,8 @@
 // A host is a newcomer if it uses an invitation, or if it never had a peer. Without an invitation it skips steps 1 and 2, and it merges
 // as an equal with a host that never had a peer either, or with hosts that have no state.
 //
-// The network's policy always replaces the newcomer's. If that may open running containers, Check refuses. Without an invitation no
-// command can refuse, and a host that waited at the door would delay the members, so these containers lose their interfaces.
+// The network's policy always replaces the newcomer's. If that may open running containers, Check refuses. Without an invitation the
+// door stays closed instead.
 //
 // A new kind of replicated state needs a channel in Look, a rule in package compare and a step in Entry.yield.
 //

@@ -170,6 +170,9 @@ func (e *Entry) meet(ctx context.Context) error {
 	case !sight.hadPeer || sight.isBlank():
 		return e.Door.Open(ctx)
 	}
+	if err := e.checkPolicyAtDoor(ctx, sight); err != nil {
+		return err
+	}
 	return e.enter(ctx, sight, Terms{})
 }
 
@@ -235,7 +238,7 @@ func (e *Entry) waiting() bool { return e.Door != nil && e.Door.Waiting() }
 func (e *Entry) trouble() (text string) {
 	e.locked(func() {
 		if e.failure != nil && e.waiting() {
-			text = "this host stays out of the network until it can compare their state: " + e.failure.Error()
+			text = "this host stays out of the network until it can take its state: " + e.failure.Error()
 		}
 	})
 	return text

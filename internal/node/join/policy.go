@@ -51,6 +51,17 @@ func (e *Entry) checkPolicy(ctx context.Context, s *Sight) error {
 	}
 	slices.Sort(names)
 	return api.Invalid(fmt.Sprintf("%s, so this host's policy would no longer protect %s.\n"+
-		"The invitation is still valid. Set one policy for the containers of both on both sides, or stop those here, and join again.\n"+
-		"Or join with --force: they then accept all that the network allows.", conflict, api.Listed(slices.Compact(names))))
+		"Set one policy for all containers on both sides, and use the same invitation again.\n"+
+		"With --force, they accept all that the network allows.", conflict, api.Listed(slices.Compact(names))))
+}
+
+// checkPolicyAtDoor is like checkPolicy for a host without an invitation. Stopped containers count too, because the host enters without
+// a command, such as at a boot before they have started.
+func (e *Entry) checkPolicyAtDoor(ctx context.Context, s *Sight) error {
+	conflict := e.policyConflict(s)
+	if conflict == "" || len(e.Known())+len(e.List(ctx).Containers) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s, so this host's policy would no longer protect its containers. Set one policy on both sides, "+
+		"or run 'weave policy clear' here if they may accept all that the network allows", conflict)
 }

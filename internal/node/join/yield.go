@@ -48,9 +48,6 @@ func (e *Entry) plan(ctx context.Context, s *Sight, terms Terms) compare.Plan {
 	}
 	// Without an invitation or a ring of its own, it may be a member that has lost its state.
 	own.Stranger = terms.Invited && !terms.Returns || !terms.Invited && !s.hasShare(own.Self) && e.Addresses != nil && e.Addresses.View().HasRing
-	if !terms.Invited && !s.hasShare(own.Self) { // an invitation has been checked, or forced
-		own.PolicyConflict = e.policyConflict(s)
-	}
 	return compare.Compare(own, s.Network)
 }
 

@@ -44,8 +44,6 @@ type Newcomer struct {
 	Returns  bool                      // it comes back with an invitation, so holders of a retired password may have reached it
 	// Stranger is set if its containers were made outside of this network. Otherwise those that share a name with others are their replicas.
 	Stranger bool
-	// PolicyConflict says why the network may allow what its policy denies, unless the user has accepted that. Its containers are then cut off.
-	PolicyConflict string
 }
 
 // A Plan lists what gives way.
@@ -92,7 +90,7 @@ func Compare(own Newcomer, theirs Network) Plan {
 		}
 	}
 	for _, i := range InterfacesOf(own.Host) {
-		if reason := cmp.Or(c.againstHome(i), c.againstService(i), c.againstNames(i), c.againstPolicy(i)); reason != "" {
+		if reason := cmp.Or(c.againstHome(i), c.againstService(i), c.againstNames(i)); reason != "" {
 			p.Interfaces = append(p.Interfaces, Conflict{Interface: i, Reason: reason})
 		} else if reason := c.againstAddresses(i); reason != "" {
 			p.Interfaces = append(p.Interfaces, Conflict{Interface: i, Reason: reason, Movable: true})

@@ -191,11 +191,3 @@ func (c *comparison) againstClient(client clients.Client) string {
 	}
 	return cmp.Or(c.againstAddress(0, client.Addrs[0].Addr()), c.againstName(0, client.Name+"."+c.own.Domain))
 }
-
-// againstPolicy returns why a container would be open to traffic that the newcomer's policy has denied, or "".
-func (c *comparison) againstPolicy(i api.Interface) string {
-	if c.own.PolicyConflict == "" || i.ID == api.HostOwner {
-		return ""
-	}
-	return "this host's policy no longer protects it: " + c.own.PolicyConflict
-}
