@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -52,7 +53,7 @@ func (w *world) boot(i int, had ...peer.Name) {
 			w.t.Fatal(err)
 		}
 	}
-	h.Await(had)
+	h.Await(func(n peer.Name) bool { return slices.Contains(had, n) })
 	w.split()
 }
 

@@ -12,7 +12,7 @@ import (
 // A doubt keeps a project's single names from leading anywhere after a start, because they may have been moved meanwhile. It ends when
 // its hosts have listed their statements or are gone, or with a new move in the project.
 type doubt struct {
-	hosts []peer.Name // they have claims of the project, and were reachable when this host went down
+	hosts []peer.Name // they have claims of the project
 	moved int64       // the project's latest Move.At at the start
 }
 
@@ -38,9 +38,9 @@ func latestMove(claims []Hosted) (at int64) {
 	return at
 }
 
-// Await begins a doubt for each project that has claims on several hosts, of which some were reachable at the end of the previous run.
-// A host that went down earlier knows no later move. Await must be called between Restore and the first Step.
-func (c *Core) Await(reachable []peer.Name) {
+// Await begins a doubt for each project that has claims on several hosts. It waits for those of them that may have news, except the
+// earlier holders that have yet to learn of a move. Await must be called between Restore and the first Step.
+func (c *Core) Await(mayHaveNews func(peer.Name) bool) {
 	for project, claims := range c.projects() {
 		var hosts []peer.Name
 		for _, h := range claims {
@@ -48,10 +48,28 @@ func (c *Core) Await(reachable []peer.Name) {
 		}
 		hosts = slices.Compact(hosts)
 		if len(hosts) > 1 {
-			hosts = slices.DeleteFunc(hosts, func(n peer.Name) bool { return !slices.Contains(reachable, n) })
+			behind := outdated(claims)
+			hosts = slices.DeleteFunc(hosts, func(n peer.Name) bool { return n == c.cfg.Name || behind[n] || !mayHaveNews(n) })
 			c.doubts[project] = doubt{hosts, latestMove(claims)}
 		}
 	}
+}
+
+// outdated returns the hosts whose claims still have a name that was moved away from them.
+func outdated(claims []Hosted) map[peer.Name]bool {
+	latest := map[string]int64{}
+	for _, h := range claims {
+		for name, m := range h.Moves {
+			latest[name] = max(latest[name], m.At)
+		}
+	}
+	hosts := map[peer.Name]bool{}
+	for _, h := range claims {
+		for name, s := range h.standings() {
+			hosts[h.Host] = hosts[h.Host] || s.At < latest[name]
+		}
+	}
+	return hosts
 }
 
 // resolve ends the doubts that news has resolved.
@@ -81,7 +99,7 @@ func (c *Core) awaited() map[string]map[peer.Name]string {
 	return all
 }
 
-// Awaited returns the hosts that single names wait for. Pass them to the next run's Await.
+// Awaited returns the hosts that single names wait for. They may have news for the next run too.
 func (v *View) Awaited() (hosts []peer.Name) {
 	for _, some := range v.awaited {
 		hosts = slices.AppendSeq(hosts, maps.Keys(some))
@@ -111,7 +129,9 @@ func (v *View) Doubts() (texts []string) {
 		}
 		h := slices.MinFunc(running, func(a, b Hosted) int { return strings.Compare(a.Name, b.Name) })
 		texts = append(texts, messagef("the single names of %s lead nowhere until this host has heard from %s, where a failover may have moved them. "+
-			"If none has, run on %s: weave dns-add %s -h %[4]s --move", cmp.Or(project, "containers without a project"), v.unheard(project), h.Nickname, h.Name))
+			"If you know that there was no failover, any move in the project ends the wait; "+
+			"this one, on %s, changes nothing else: weave dns-add %s -h %[4]s --move",
+			cmp.Or(project, "containers without a project"), v.unheard(project), h.Nickname, h.Name))
 	}
 	return union(texts, nil)
 }

@@ -8,7 +8,7 @@ import (
 	"weave.example/weave/peer"
 )
 
-// restart boots a host on the given sides. It had reached the listed hosts.
+// restart boots a host on the given sides. The listed hosts may have news.
 func (w *world) restart(i int, had []int, sides ...int) {
 	for j, side := range sides {
 		w.hosts[j].side = side
@@ -32,7 +32,7 @@ func TestDoubt(t *testing.T) {
 	}{
 		"alone":                         {had: []int{1, 2}, want: "host1"},
 		"with a host that was down too": {had: []int{1, 2}, then: func(w *world) { w.split(0, 1, 0) }, want: "host1"},
-		"the replica went down first":   {had: []int{2}},
+		"a restart without the replica": {had: []int{2}},
 		"the replica's host answers":    {had: []int{1, 2}, then: func(w *world) { w.split(0, 0, 2) }},
 		"that host is removed":          {had: []int{1, 2}, then: func(w *world) { w.step(0, Gone{[]peer.Name{nameOf(1)}}) }},
 		"the user decides":              {had: []int{1, 2}, then: func(w *world) { w.step(0, Take{db("d"), "shop-db-1"}) }},
@@ -57,12 +57,31 @@ func TestDoubt(t *testing.T) {
 				}
 			}
 			waits := c.want != ""
-			if text := strings.Join(v.Doubts(), "\n"); strings.Contains(text, "on host0: weave dns-add shop-db-1 -h shop-db-1 --move") != waits {
+			if text := strings.Join(v.Doubts(), "\n"); strings.Contains(text, "on host0, changes nothing else: weave dns-add shop-db-1 -h shop-db-1 --move") != waits {
 				t.Errorf("the problems are %q", text)
 			}
 			if slices.Contains(v.Awaited(), nameOf(1)) != waits {
 				t.Errorf("the next run awaits %v", v.Awaited())
 			}
 		})
+	}
+}
+
+// The new holder does not wait for the host that it has taken the name from, until that has been back.
+func TestSurvivorHasNoDoubt(t *testing.T) {
+	replica := Claim{ID: "r", Name: "shop-replica-1", Service: "shop/replica", Networks: []string{"back"}, Volume: true}
+	w := newWorld(t)
+	w.starts(0, db("d"), true)
+	w.starts(1, replica, true)
+	w.settle()
+	w.split(0, 1, 2)
+	w.step(1, Take{replica, "db"})
+	for _, want := range []string{"", "host0"} {
+		w.restart(1, []int{0, 2}, 0, 1, 2)
+		if got := w.hosts[1].shown.Indexed().Choose("db", Asker{Project: "shop", Networks: replica.Networks}, nil).Unheard; got != want {
+			t.Errorf("db waits for %q, want %q", got, want)
+		}
+		w.split(0, 0, 0)
+		w.settle()
 	}
 }

@@ -32,6 +32,11 @@ func (cs *Claims) Give(ctx context.Context, c runtime.Container, owner, name str
 	case one.Service == "" || len(one.Networks) == 0:
 		return nil, api.Invalid("--move takes a container that is attached, and not one of 'compose run' or of Kubernetes")
 	case choice.Single():
+		for _, h := range choice.Holders {
+			if !h.Reachable {
+				warnings = append(warnings, fmt.Sprintf("%s learns of the move when it is reachable; if %s still runs there, stop it", h.Nickname, h.Name))
+			}
+		}
 	case slices.ContainsFunc(cs.Names.Lookup(cs.Names.Cfg.Domain.Complete(name)), isOther):
 		return nil, api.Invalid(name + " is no single name, so there is nothing to move; stop its holders, or share it by leaving out --move")
 	default: // its host may have been removed
@@ -93,7 +98,7 @@ func (cs *Claims) Describe(_ context.Context, d *api.Description) {
 		slices.Sort(names)
 		for _, name := range slices.Compact(names) {
 			if choice := v.Choose(name, by, self); !choice.Admits(self[0]) {
-				d.AddProblems(api.ProblemSingle, fmt.Sprintf("%s runs without its name: %s. Rename or remove it, or move the name to it: "+
+				d.AddProblems(api.ProblemSingle, fmt.Sprintf("%s runs without its name: %s. Rename or remove it. If it has the right data, move the name to it: "+
 					"weave dns-add %[1]s -h %[3]s --move", c.Name, choice.Reason(name), cs.Names.Cfg.Domain.Complete(name)))
 			}
 		}

@@ -70,8 +70,8 @@ type localService struct {
 	shared bool // several services have the name, or a claim has it
 }
 
-// Pins returns the pins of the engines' containers. An engine knows neither projects nor moves, so it would answer with every local container that has
-// a service's name.
+// Pins returns the pins of the engines' containers. An engine knows neither projects nor moves, so it would answer with every
+// local container that has a service's name.
 func (rs *Resolver) Pins() map[runtime.Identity]Pins {
 	services := rs.localServices()
 	all := map[runtime.Identity]Pins{}

@@ -40,7 +40,8 @@ func openSingles(st *store.Store, m *cluster.Mesh, log *slog.Logger) *Singles {
 			log.Warn("cannot restore a host's single services; they count again when that host reports them", "key", saved.Key, "err", err)
 		}
 	}
-	s.core.Await(savedPeers(st))
+	had, booted := savedPeers(st)
+	s.core.Await(func(n peer.Name) bool { return booted || slices.Contains(had, n) })
 	s.Loop = coreloop.New(coreloop.Driver[single.Input, single.View, single.Reply]{
 		Step: s.step, Deadline: s.core.Deadline, Look: s.look, Tick: single.Tick{},
 		Message: func(from peer.Name, data []byte) single.Input { return single.Message{From: from, Data: data} },

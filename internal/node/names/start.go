@@ -6,10 +6,12 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"weave.example/weave/dns"
+	"weave.example/weave/internal/node/wiring/ports"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
 )
@@ -17,7 +19,7 @@ import (
 const (
 	// awaitPeers limits the wait for other peers' names after the start. It is below the 5 s after which resolvers give up on a server.
 	awaitPeers = 3 * time.Second
-	// keyPeers is the state file's key for the names of the peers that a start waits for, separated by spaces.
+	// keyPeers is the state file's key for the names of the peers that a start waits for and the boot, separated by spaces.
 	keyPeers = "dns/peers"
 )
 
@@ -39,31 +41,36 @@ func (l *Server) begin(complete func() bool) {
 	s := &l.start
 	_, saved := l.Store.Get(keyPeers)
 	s.began, s.complete, s.hadSome = time.Now(), complete, l.Joined && !saved
-	s.had = savedPeers(l.Store)
+	s.had, _ = savedPeers(l.Store)
 }
 
-// savedPeers returns the peers of savePeers.
-func savedPeers(st *store.Store) (all []peer.Name) {
+// thisBoot returns the word that ends the value of keyPeers.
+var thisBoot = sync.OnceValue(func() string { return "boot=" + ports.BootID() })
+
+// savedPeers returns the peers of savePeers, and reports whether the machine has booted since.
+func savedPeers(st *store.Store) (all []peer.Name, booted bool) {
 	text, _ := st.Get(keyPeers)
 	for word := range strings.FieldsSeq(string(text)) {
 		if n, err := peer.ParseName(word); err == nil {
 			all = append(all, n)
+		} else {
+			booted = word != thisBoot()
 		}
 	}
-	return all
+	return all, booted
 }
 
 // savePeers saves the peers that the next run must wait for: the reachable ones, and those that single names still wait for.
 func (l *Server) savePeers() {
 	all := slices.AppendSeq(l.claims().Awaited(), maps.Keys(l.reported))
 	slices.SortFunc(all, peer.Name.Compare)
-	text := []byte{' '} // not nil, which would delete the key
+	var text []byte
 	for _, n := range slices.Compact(all) {
 		if n != l.Name {
 			text = append(text, n.String()+" "...)
 		}
 	}
-	l.Store.Keep(store.Save{Key: keyPeers, Value: text})
+	l.Store.Keep(store.Save{Key: keyPeers, Value: append(text, thisBoot()...)})
 }
 
 // claimsComplete reports whether the reachable peers have listed their claims.

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"weave.example/weave/internal/store"
 	"weave.example/weave/peer"
 )
 
@@ -76,5 +77,18 @@ func TestPeersAreSavedForTheNextRun(t *testing.T) {
 		if l.begin(nil); !slices.Equal(l.start.had, c.had) || l.start.hadSome != c.hadSome {
 			t.Errorf("%s: got %v and %v", c.name, l.start.had, l.start.hadSome)
 		}
+	}
+}
+
+func TestBootIsNoticed(t *testing.T) {
+	st := openStore(t)
+	l := &Server{Name: thisHost, Store: st}
+	l.savePeers()
+	if _, booted := savedPeers(st); booted {
+		t.Error("a restart counts as a boot")
+	}
+	st.Keep(store.Save{Key: keyPeers, Value: []byte(otherHost.String() + " boot=earlier")})
+	if had, booted := savedPeers(st); !booted || len(had) != 1 {
+		t.Errorf("after a boot: %v, %v", had, booted)
 	}
 }
