@@ -142,7 +142,7 @@ func ownPolicy(s api.PolicyStatus) string {
 func overruled(s api.PolicyStatus) string {
 	var b strings.Builder
 	for _, c := range s.Overruled {
-		fmt.Fprintf(&b, "overruled: %s, unknown to %s; repeat it if it should apply\n", c, api.PolicyCommand{Author: s.Author, SetAt: s.SetAt, Cleared: s.Text == ""})
+		fmt.Fprintf(&b, "overruled: %s, unknown to %s; repeat it if it should apply\n", c, api.PolicyCommand{Author: s.Author, SetAt: s.SetAt, Cleared: s.Text == "" && s.Default == ""})
 	}
 	return b.String()
 }

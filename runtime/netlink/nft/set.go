@@ -75,11 +75,6 @@ func (b *Batch) AddSet(s Set) {
 // DelSet deletes a set that no rule refers to.
 func (b *Batch) DelSet(name string) { b.addNamed(unix.NFT_MSG_DELSET, 0, unix.NFTA_SET_NAME, name) }
 
-// FlushSet deletes all elements of a set.
-func (b *Batch) FlushSet(name string) {
-	b.addNamed(unix.NFT_MSG_DELSETELEM, 0, unix.NFTA_SET_ELEM_LIST_SET, name)
-}
-
 // AddElements adds any number of elements to a set.
 func (b *Batch) AddElements(set string, list ...Element) {
 	b.elements(unix.NFT_MSG_NEWSETELEM, set, list)

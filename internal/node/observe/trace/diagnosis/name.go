@@ -105,7 +105,7 @@ func (t *tracing) failedLookup() finding {
 		api.CauseLookupFailed, arrived, fmt.Sprintf("%s cannot look up %s: its name server %s %s", from, t.Asked, l.Server, l.Failure), fmt.Sprintf(useNameServer, from),
 	}
 	if l.Intercepted {
-		f.remedy = fmt.Sprintf("check /etc/resolv.conf in %s, and that its routes and firewall let DNS pass; 'weave status dns' on %s must list the name", from, t.From.Host)
+		f.remedy = fmt.Sprintf("check /etc/resolv.conf in %s, and that its routes and firewall let DNS pass; 'weave status dns' on %s must list the name, and 'weave status' no problem with it", from, t.From.Host)
 	}
 	return f
 }
