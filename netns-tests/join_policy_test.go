@@ -47,7 +47,7 @@ func TestJoinOpensNoContainers(t *testing.T) {
 
 	const remedy = "would no longer protect its containers"
 	mentions(t, h[3].Weave("connect", member.IP), remedy)
-	run(t, h[3], "restart")
+	good(t, h[3].Weave("restart"))
 	prints(t, remedy, h[3].Weave, "status")
 	prints(t, onlyText(policy), h[3].Weave, "policy", "show")
 	if _, err := client.Ping("10.2.0.13", 56, 200*time.Millisecond); err == nil {

@@ -1,6 +1,7 @@
 package netnstests
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"regexp"
@@ -33,7 +34,11 @@ var joinPasts = []joinPast{
 		return []joinRow{m.policyRow("policy-default-deny", productionPolicy, trialPolicy), m.ringRow(), m.formerPeerRow(), m.passwordsRow()}
 	}},
 	{"elsewhere", "10.48", func(m *meeting) []joinRow {
-		return []joinRow{m.policyRow("policy-none-in-network", "", trialPolicy), m.usedRangeRow(), m.ringRow()}
+		theirs := trialPolicy
+		if !m.way.invited { // a denial that protects a container keeps the host out; see TestJoinOpensNoContainers
+			theirs = "# a trial\ndefault allow\n"
+		}
+		return []joinRow{m.policyRow("policy-none-in-network", "", theirs), m.usedRangeRow(), m.ringRow()}
 	}},
 }
 
@@ -61,7 +66,7 @@ func noneMentions(t *testing.T, hosts []*lab.Host, text string, args ...string) 
 	}
 }
 
-// policyRow gives the network a policy, or none. The newcomer has set trialPolicy, and cleared it if theirs is empty.
+// policyRow gives the network a policy, or none. The newcomer has set theirs or, if that is empty, has cleared trialPolicy.
 func (m *meeting) policyRow(name, ours, theirs string) joinRow {
 	m.guarded = ours != ""
 	return joinRow{
@@ -72,7 +77,7 @@ func (m *meeting) policyRow(name, ours, theirs string) joinRow {
 			}
 		},
 		past: func(t *testing.T) {
-			good(t, m.newcomer.Policy(trialPolicy))
+			good(t, m.newcomer.Policy(cmp.Or(theirs, trialPolicy)))
 			if theirs == "" {
 				run(t, m.newcomer, "policy", "clear")
 			}
