@@ -528,6 +528,11 @@ func (s *projectSite) keepsApartWhileStalled(t *testing.T, table *projectTable, 
 		}
 		return nil
 	})
+	for _, name := range words("app App APP.front") { // holds would try again after a wrong answer
+		if got := table.answer("q-app-1", name); got != "q-app-1" && got != noAnswer {
+			t.Errorf("while the daemon is stalled, %s leads to %q", name, got)
+		}
+	}
 	table.holds(t, "during a stall", rows...)
 	return pid
 }
