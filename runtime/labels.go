@@ -12,7 +12,10 @@ import (
 // EnvWait is the variable with which a container says how long it waits for the network.
 const EnvWait = "WEAVE_WAIT"
 
-var ownLabels = []string{LabelAttach, LabelAddresses, LabelHostname, LabelMAC, LabelMTU, LabelDNS, LabelSingle, LabelAllow}
+// The labels with which a container restricts its connections. Package filter reads them.
+const LabelFrom, LabelOut = "weave.allow-from", "weave.allow-out"
+
+var ownLabels = []string{LabelAttach, LabelAddresses, LabelHostname, LabelMAC, LabelMTU, LabelDNS, LabelSingle, LabelAllow, LabelFrom, LabelOut}
 
 // KeepsResolvers reports whether the labels of a container forbid changing its name servers.
 func KeepsResolvers(labels map[string]string) bool {

@@ -14,6 +14,7 @@ type Policy struct {
 	Audit   bool // denied packets are recorded, but pass
 	Sides   []Side
 	Rules   []PolicyRule
+	Claimed int            // the number of the first rules, which come from labels; one of them that allows passes the packet on to the others
 	Members [][]netip.Addr // current members of each Dynamic side; PolicyChange reports later changes
 	About   int            // in a policy of pods: the side with the selected pods; the rules allow traffic between other pods
 }
@@ -65,7 +66,7 @@ func (p *Policy) Allows(from netip.Addr, to netip.AddrPort, proto uint8, member 
 		s := &p.Sides[side]
 		return s.Any || slices.ContainsFunc(s.Nets, func(n netip.Prefix) bool { return n.Contains(a) }) || s.Dynamic && member(side, a)
 	}
-	for i := range p.Rules {
+	for i := 0; i < len(p.Rules); i++ {
 		r := &p.Rules[i]
 		if len(r.Protos) > 0 && !slices.Contains(r.Protos, proto) {
 			continue
@@ -73,9 +74,13 @@ func (p *Policy) Allows(from netip.Addr, to netip.AddrPort, proto uint8, member 
 		if len(r.Ports) > 0 && !slices.ContainsFunc(r.Ports, func(x PortRange) bool { return x.First <= to.Port() && to.Port() <= x.Last }) {
 			continue
 		}
-		if within(r.From, from) && within(r.To, to.Addr()) {
+		if !within(r.From, from) || !within(r.To, to.Addr()) {
+			continue
+		}
+		if i >= p.Claimed || !r.Allow {
 			return r.Allow
 		}
+		i = p.Claimed - 1
 	}
 	return p.Allow
 }
@@ -84,8 +89,9 @@ func (p *Policy) Allows(from netip.Addr, to netip.AddrPort, proto uint8, member 
 // rules in order: parts keep the order of their rules, and a packet skips only rules that cannot match it. A rule may appear in several
 // leaves, and is checked in full in each.
 type PolicyPlan struct {
-	Unions [][]int // extra sides, numbered after Policy.Sides; each is the union of the listed sides
-	Parts  []PolicyPart
+	Unions [][]int      // extra sides, numbered after Policy.Sides; each is the union of the listed sides
+	Claims []PolicyPart // with the rules from labels
+	Parts  []PolicyPart // with the others
 }
 
 // PolicyPart is a run of rules. A packet can skip it unless its source is in the side From and its destination in the side To.
@@ -121,16 +127,23 @@ func PlanPolicy(p *Policy) PolicyPlan {
 		pl.members += len(m)
 	}
 	pl.spare = planCopy*pl.members + 8192
+	pl.plan.Claims = pl.parts(0, p.Claimed)
+	pl.plan.Parts = pl.parts(p.Claimed, len(p.Rules))
+	return pl.plan
+}
+
+// parts arranges the rules from at up to last.
+func (pl *planner) parts(at, last int) (parts []PolicyPart) {
 	var plain []int // rules since the last part with leaves
 	flush := func() {
-		pl.plan.Parts = append(pl.plan.Parts, pl.blocks(plain)...)
+		parts = append(parts, pl.blocks(plain)...)
 		plain = nil
 	}
-	for at := 0; at < len(p.Rules); {
-		end := pl.stretch(at)
+	for at < last {
+		end := min(pl.stretch(at), last)
 		if leaves, wide, ok := pl.leaves(at, end); ok {
 			flush()
-			pl.plan.Parts = append(pl.plan.Parts, PolicyPart{From: NoSide, To: NoSide, Rules: wide, Leaves: leaves})
+			parts = append(parts, PolicyPart{From: NoSide, To: NoSide, Rules: wide, Leaves: leaves})
 		} else {
 			for ; at < end; at++ {
 				plain = append(plain, at)
@@ -139,16 +152,17 @@ func PlanPolicy(p *Policy) PolicyPlan {
 		at = end
 	}
 	flush()
-	return pl.plan
+	return parts
 }
 
 // PlainPlan returns the plan that tries all rules in order.
 func PlainPlan(p *Policy) PolicyPlan {
-	one := PolicyPart{From: NoSide, To: NoSide}
+	var all []int
 	for i := range p.Rules {
-		one.Rules = append(one.Rules, i)
+		all = append(all, i)
 	}
-	return PolicyPlan{Parts: []PolicyPart{one}}
+	one := func(rules []int) []PolicyPart { return []PolicyPart{{From: NoSide, To: NoSide, Rules: rules}} }
+	return PolicyPlan{Claims: one(all[:p.Claimed]), Parts: one(all[p.Claimed:])}
 }
 
 type planner struct {

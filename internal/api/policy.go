@@ -72,6 +72,8 @@ type PolicyStatus struct {
 	Other     []PolicyCount    // packets that matched no rule
 	Pods      *PodPolicyStatus `json:",omitempty"` // nil unless this is a Kubernetes node
 	Overruled []PolicyCommand  `json:",omitempty"` // commands that lost to this policy, which was set without knowledge of them
+
+	OnlyLabels bool `json:",omitempty"` // the network has no policy, and the Rules are those of this host's containers
 }
 
 // PolicyCommand is one use of `weave policy set` or `weave policy clear`.
@@ -120,12 +122,30 @@ type PolicyVerdict struct {
 	Apart    bool   `json:",omitempty"` // the ends are in separate networks, so nothing is allowed
 	Routed   bool   `json:",omitempty"` // the ends are in different subnets of one network
 	Dispute  string `json:",omitempty"` // how another container of an end causes the denial
+	Outside  bool   `json:",omitempty"` // the destination is outside weave's networks, so only rules that name addresses apply
+	Label    string `json:",omitempty"` // the rule of a container's label that matches; if that denies, it is the Rule too, and Line is 0
 	Service  string
 	From, To PolicyEnd
 	Pods     []PodVerdict // verdicts of Kubernetes network policies, which must all allow it too
 
 	Lapse     *PolicyLapse `json:",omitempty"` // this host does not apply the verdict
 	Elsewhere []string     `json:",omitempty"` // a warning for each other host of the two ends that does not enforce the policy
+}
+
+// DenyByLabel makes a label's rule decide the verdict.
+func (v *PolicyVerdict) DenyByLabel(rule string) {
+	*v = PolicyVerdict{Label: rule, Rule: rule, Outside: v.Outside, NoPolicy: v.NoPolicy, Service: v.Service, From: v.From, To: v.To}
+}
+
+// ByLabel reports whether a container's label denies the connection.
+func (v *PolicyVerdict) ByLabel() bool { return v.Label != "" && v.Rule == v.Label }
+
+// Cause names the rule that has decided, as in "line 3: deny web -> db".
+func (v *PolicyVerdict) Cause() string {
+	if v.ByLabel() {
+		return "a label: " + v.Label
+	}
+	return fmt.Sprintf("line %d: %s", v.Line, v.Rule)
 }
 
 // PolicyLapse says why a host does not enforce a policy, and what it does instead.
@@ -144,6 +164,7 @@ var ErrUnenforced = errors.New("the policy cannot be enforced")
 type PolicyEnd struct {
 	Name, Address, Peer string
 	Groups              []string
+	Word                string `json:",omitempty"` // how the label weave.allow-from names it, if such a label denies it
 	Origin              string `json:",omitempty"` // the name of Peer, without its nickname
 	Unknown             bool   `json:",omitempty"` // weave lacks some of its names or labels, so deny rules that may match it apply
 }

@@ -36,11 +36,11 @@ func (b *breaker) Claim(ctx context.Context, c runtime.Container, segment uint16
 	return b.Claims.Claim(ctx, c, segment, late)
 }
 
-func (b *breaker) Admit(ctx context.Context, e policy.Endpoint) (func(), error) {
+func (b *breaker) Admit(ctx context.Context, e policy.Endpoint, at runtime.Attachment) (func(), error) {
 	if b.step == "admit" {
 		return nil, errBroken
 	}
-	return b.Policy.Admit(ctx, e)
+	return b.Policy.Admit(ctx, e, at)
 }
 
 func (b *breaker) Register(ctx context.Context, owner string, c *runtime.Container, names []string, list []netip.Prefix) error {
@@ -115,7 +115,7 @@ func leased(ctx context.Context, n *node) error {
 
 func byIntroduce(ctx context.Context, n *node) error {
 	p, _ := n.wiring.Ports.Endpoint(wayEndpoint.ID)
-	return n.attach.Ways.Introduce(ctx, p)
+	return n.attach.Ways.Introduce(ctx, p, runtime.Target{})
 }
 
 func byAssign(ctx context.Context, n *node) error {

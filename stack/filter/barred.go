@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// WithBarred returns a document that begins with two rules on line 0, which deny all traffic from and to some addresses. name stands for
+// WithBarred returns a document in which two rules on line 0 follow those of labels. They deny all traffic from and to some addresses. name stands for
 // these in the rules' texts. d is not modified, but shares memory with the result.
 func (d *Document) WithBarred(name string, addrs []netip.Addr) *Document {
 	if len(addrs) == 0 {
@@ -22,6 +22,6 @@ func (d *Document) WithBarred(name string, addrs []netip.Addr) *Document {
 	out.Operands = append(slices.Clip(d.Operands),
 		Operand{Text: name, Denies: true, Terms: []Term{{Subnets: slices.Compact(nets)}}},
 		Operand{Text: "*", Denies: true, Any: true})
-	out.Rules = append([]Rule{{Action: Deny, From: barred, To: all}, {Action: Deny, From: all, To: barred}}, d.Rules...)
+	out.Rules = slices.Insert(slices.Clone(d.Rules), d.Claimed, Rule{Action: Deny, From: barred, To: all}, Rule{Action: Deny, From: all, To: barred})
 	return &out
 }

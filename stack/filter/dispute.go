@@ -35,7 +35,7 @@ func (m *Members) Disputes() map[string]Dispute {
 
 // DisputeOver returns a dispute without which an allow rule would decide a flow.
 func (m *Members) DisputeOver(from, to netip.Addr, proto uint8, port uint16) (Dispute, bool) {
-	for i := range m.doc.Rules {
+	for i := m.doc.Claimed; i < len(m.doc.Rules); i++ {
 		r := &m.doc.Rules[i]
 		if !r.Has(proto) || !r.HasPort(port) {
 			continue
@@ -110,7 +110,7 @@ func (m *Members) disputesAt(n *member, containers []Container, a netip.Addr, in
 	}
 	for _, side := range []func(*Rule) int{func(r *Rule) int { return r.From }, func(r *Rule) int { return r.To }} {
 		var allows []int
-		for j := range m.doc.Rules {
+		for j := m.doc.Claimed; j < len(m.doc.Rules); j++ {
 			r := &m.doc.Rules[j]
 			switch operand := side(r); {
 			case !selects(operand):

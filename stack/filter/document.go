@@ -33,6 +33,8 @@ type Document struct {
 	Operands []Operand // one for each text in allow rules, and one for each in deny rules
 	Hosts    int       // index of the operand for hosts' own addresses, which may send DHCP replies
 	Rules    []Rule    // the first match decides
+	// Claimed is the number of the first rules, which come from labels. One of them that allows passes the packet on to the other rules.
+	Claimed int
 }
 
 // Group is a named list of terms. It contains every endpoint that one of them matches.
@@ -51,6 +53,7 @@ type Term struct {
 	Without []Label        // none may be present; has no syntax in Parse
 	Subnets []netip.Prefix // one must contain the address
 	hosts   bool           // the endpoint must be a host; has no syntax in Parse
+	claim   Claim          // unless zero, the endpoint's claim for LabelFrom; has no syntax in Parse
 }
 
 // Label is a label key with a glob for its value. Parse uses "*" if no value is given.
@@ -58,7 +61,7 @@ type Label struct{ Key, Value string }
 
 // OnlySubnets reports whether the term matches by address alone, regardless of the endpoint.
 func (t Term) OnlySubnets() bool {
-	return len(t.Names)+len(t.Peers)+len(t.Clients)+len(t.Labels)+len(t.Either)+len(t.Without) == 0 && !t.hosts
+	return len(t.Names)+len(t.Peers)+len(t.Clients)+len(t.Labels)+len(t.Either)+len(t.Without) == 0 && !t.hosts && t.claim.Value == ""
 }
 
 // Operand is one side of a rule.
@@ -141,8 +144,16 @@ func (r *Rule) HasPort(port uint16) bool {
 // RuleText formats rule i in policy syntax. Rules with the same text are equivalent.
 func (d *Document) RuleText(i int) string {
 	r := &d.Rules[i]
+	text := fmt.Sprintf("%s %s -> %s%s", r.Action, d.Operands[r.From].Text, d.Operands[r.To].Text, r.serviceText())
+	if i < d.Claimed {
+		text += " (" + LabelFrom + ")"
+	}
+	return text
+}
+
+// serviceText formats a rule's protocols and ports, each after a space.
+func (r *Rule) serviceText() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s %s -> %s", r.Action, d.Operands[r.From].Text, d.Operands[r.To].Text)
 	for n, p := range r.Protos {
 		b.WriteByte(" ,"[min(n, 1)])
 		b.WriteString(ProtoName(p))

@@ -9,6 +9,7 @@ import (
 type Verdict struct {
 	Action   Action
 	Rule     int // index into Document.Rules; -1 for the default
+	Claim    int // the index of the label's rule that allows it, or -1
 	From, To []string
 }
 
@@ -21,10 +22,14 @@ func (m *Members) Explain(from, to netip.Addr, proto uint8, port uint16) Verdict
 
 // Decide is like Explain, without the groups.
 func (m *Members) Decide(from, to netip.Addr, proto uint8, port uint16) Verdict {
-	v := Verdict{Action: m.doc.Default, Rule: -1}
-	for i := range m.doc.Rules {
+	v := Verdict{Action: m.doc.Default, Rule: -1, Claim: -1}
+	for i := 0; i < len(m.doc.Rules); i++ {
 		r := &m.doc.Rules[i]
 		if !r.Has(proto) || !r.HasPort(port) || !m.inside(r.From, from) || !m.inside(r.To, to) {
+			continue
+		}
+		if i < m.doc.Claimed && r.Action == Allow {
+			v.Claim, i = i, m.doc.Claimed-1
 			continue
 		}
 		v.Action, v.Rule = r.Action, i

@@ -50,6 +50,7 @@ type Filter struct {
 	fallback Action
 	audit    bool
 	rules    []compiled
+	claimed  int // see Document.Claimed
 	operands []side
 	index    *index // nil if it would be too large; rules are then searched linearly
 	known    map[netip.Addr]*holder
@@ -81,7 +82,7 @@ type holder struct {
 
 // New compiles a policy. service is the range in which this host serves DNS to its containers; it is invalid if there is none.
 func New(d *Document, m *Members, service netip.Prefix, flows *Flows, counts *Counts) *Filter {
-	f := &Filter{fallback: d.Default, audit: d.Audit, index: newIndex(d), hosts: d.Hosts, service: service, flows: flows, gen: flows.gen.Add(1) & genMask, forbids: d.Default == Allow}
+	f := &Filter{fallback: d.Default, audit: d.Audit, claimed: d.Claimed, index: newIndex(d), hosts: d.Hosts, service: service, flows: flows, gen: flows.gen.Add(1) & genMask, forbids: d.Default == Allow}
 	for i := range d.Operands {
 		f.operands = append(f.operands, side{d.Operands[i].Any, d.Operands[i].Nets()})
 	}
@@ -328,7 +329,7 @@ func (f *Filter) isService(t *tuple) bool {
 // unknownHolder stands for addresses without a known endpoint.
 var unknownHolder = &holder{class: noClass}
 
-// decide returns the first rule that matches a packet, or nil.
+// decide returns the rule that decides on a packet, or nil.
 func (f *Filter) decide(t *tuple) *compiled {
 	from, to := f.known[t.src], f.known[t.dst]
 	if from == nil {
@@ -337,27 +338,31 @@ func (f *Filter) decide(t *tuple) *compiled {
 	if to == nil {
 		to = unknownHolder
 	}
-	if f.index == nil {
-		return f.search(t, from.in, to.in)
+	i := f.first(t, from, to, 0)
+	if i >= 0 && i < f.claimed && f.rules[i].Action == Allow {
+		i = f.first(t, from, to, f.claimed)
 	}
-	if i := f.index.first(t, from.class, to.class); i >= 0 {
-		return &f.rules[i]
+	if i < 0 {
+		return nil
 	}
-	return nil
+	return &f.rules[i]
 }
 
-// search is the linear fallback of decide.
-func (f *Filter) search(t *tuple, from, to bits) *compiled {
-	for i := range f.rules {
+// first returns the index of the first rule from start on that matches a packet, or -1. Without an index it tries one after another.
+func (f *Filter) first(t *tuple, from, to *holder, start int) int {
+	if f.index != nil {
+		return f.index.first(t, from.class, to.class, start)
+	}
+	for i := start; i < len(f.rules); i++ {
 		r := &f.rules[i]
 		if !r.Has(t.proto) || len(r.Ports) > 0 && !r.HasPort(t.dport) {
 			continue
 		}
-		if f.within(r.From, from, t.src) && f.within(r.To, to, t.dst) {
-			return r
+		if f.within(r.From, from.in, t.src) && f.within(r.To, to.in, t.dst) {
+			return i
 		}
 	}
-	return nil
+	return -1
 }
 
 func (f *Filter) within(operand int, known bits, a netip.Addr) bool {

@@ -222,15 +222,16 @@ func (x *index) class(in bits) *class {
 // noClass is the class of unknown addresses.
 var noClass = &class{}
 
-// first returns the index of the first rule that matches a packet between addresses of these classes, or -1.
-func (x *index) first(t *tuple, from, to *class) int {
+// first returns the index of the first rule from start on that matches a packet between addresses of these classes, or -1.
+func (x *index) first(t *tuple, from, to *class, start int) int {
 	proto := t.proto
 	if proto == protoICMPv6 {
 		proto = protoICMP
 	}
 	service := x.services[proto].at(t.dport, hasPorts(proto))
 	src, dst := x.subnet(t.src), x.subnet(t.dst)
-	for w, rules := range service {
+	for w := start / 64; w < len(service); w++ {
+		rules := service[w] & (^uint64(0) << max(0, start-64*w))
 		f, g := src.from[w], dst.to[w]
 		if w < len(from.from) {
 			f |= from.from[w]

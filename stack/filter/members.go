@@ -24,6 +24,8 @@ type Endpoint struct {
 	Containers []Container
 	// Stopped describes the containers that may start in the namespace without notice. Only deny rules match them.
 	Stopped []Container
+
+	claim Claim // for LabelFrom; set by Put
 }
 
 // UnknownLabel marks an endpoint of which weave does not know all names, or all labels, yet. Its value contains UnknownNames, UnknownLabels
@@ -125,6 +127,9 @@ func termKeys(t *Term) []string {
 		}
 		return out
 	}
+	if t.claim.Value != "" {
+		return []string{"claim " + t.claim.Service}
+	}
 	if keys := plain(t.Names, "name "); keys != nil {
 		return keys
 	}
@@ -150,7 +155,7 @@ func termKeys(t *Term) []string {
 
 // candidates returns the terms that may match an endpoint, possibly with duplicates.
 func (m *Members) candidates(e *Endpoint) []termOf {
-	out := slices.Clone(m.others)
+	out := slices.Concat(m.others, m.index["claim "+e.claim.Service])
 	if unknown := e.Labels[UnknownLabel]; unknown != "" {
 		out = append(out, m.doubtful(e, unknown)...)
 	}
@@ -196,6 +201,12 @@ func (m *Members) doubtful(e *Endpoint, unknown string) (out []termOf) {
 // Put adds or updates an endpoint and returns the resulting changes.
 func (m *Members) Put(e Endpoint) []Change {
 	n := &member{Endpoint: e}
+	if m.doc.Claimed > 0 {
+		n.claim = e.Claim(LabelFrom)
+		if n.claim.Value == "" && e.Unlabelled() {
+			n.claim = unknownClaim
+		}
+	}
 	candidates := m.candidates(&n.Endpoint)
 	for _, a := range e.Addrs {
 		n.in = append(n.in, m.within(&n.Endpoint, candidates, a))
@@ -293,7 +304,7 @@ func (m *Members) refresh(a netip.Addr, out []Change) []Change {
 
 // Matches reports whether an endpoint with address a meets all criteria of the term.
 func (t *Term) Matches(e *Endpoint, a netip.Addr) bool {
-	if t.hosts && !e.Host {
+	if t.hosts && !e.Host || t.claim.Value != "" && t.claim != e.claim {
 		return false
 	}
 	if len(t.Names) > 0 && !anyGlob(t.Names, e.Names...) && !anyGlob(t.Names, e.composeServices()...) {

@@ -65,6 +65,7 @@ type parser struct {
 	faults    Faults
 
 	text   string // of the line, without its comment
+	head   int    // the number of its words before the protocols
 	typed  bool   // see ParseNew
 	doubts Faults
 }
@@ -345,19 +346,25 @@ func (p *parser) ruleLine(a Action, words []string) {
 		return
 	}
 	one := pendingRule{rule: Rule{Line: p.line, Action: a}, from: words[0], to: words[2], text: p.text}
-	if len(words) > 3 && !p.protocols(&one.rule, words[3]) {
+	p.head = 4
+	if !p.service(&one.rule, words[3:]) {
 		return
-	}
-	if len(words) > 4 && !p.ports(&one.rule, words[4]) {
-		return
-	}
-	if i := slices.IndexFunc(one.rule.Protos, func(n uint8) bool { return !slices.Contains(usualProtos, n) }); i >= 0 {
-		p.doubt("%d is the number of an IP protocol here, not a port%s", one.rule.Protos[i], p.portHint())
 	}
 	if len(p.pending) == maxRules {
 		p.fault("a policy has at most %d rules", maxRules)
 	}
 	p.pending = append(p.pending, one)
+}
+
+// service parses a rule's protocols and ports, if it has any.
+func (p *parser) service(r *Rule, words []string) bool {
+	if len(words) > 0 && !p.protocols(r, words[0]) || len(words) > 1 && !p.ports(r, words[1]) {
+		return false
+	}
+	if i := slices.IndexFunc(r.Protos, func(n uint8) bool { return !slices.Contains(usualProtos, n) }); i >= 0 {
+		p.doubt("%d is the number of an IP protocol here, not a port%s", r.Protos[i], p.portHint())
+	}
+	return true
 }
 
 // usualProtos are the IP protocols that a number in a rule plausibly means: those with names, IGMP, tunnels, IPsec and routing protocols.
@@ -367,7 +374,7 @@ var usualProtos = []uint8{protoICMP, protoIGMP, 4, protoTCP, protoUDP, 33, 41, 4
 func (p *parser) portHint() string {
 	words := strings.Fields(p.text)
 	var protos, ports []string
-	for _, word := range strings.FieldsFunc(strings.Join(words[4:], ","), func(r rune) bool { return strings.ContainsRune(",/:", r) }) {
+	for _, word := range strings.FieldsFunc(strings.Join(words[p.head:], ","), func(r rune) bool { return strings.ContainsRune(",/:", r) }) {
 		switch {
 		case hasPorts(protoNames[word]):
 			protos = append(protos, word)
@@ -375,10 +382,10 @@ func (p *parser) portHint() string {
 			ports = append(ports, word)
 		}
 	}
-	if len(ports) == 0 || len(words) > 5 && protoNames[words[5]] == 0 {
+	if len(ports) == 0 || len(words) > p.head+1 && protoNames[words[p.head+1]] == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; did you mean '%s %s %s'?", strings.Join(words[:4], " "), cmp.Or(strings.Join(protos, ","), "tcp"), strings.Join(ports, ","))
+	return fmt.Sprintf("; did you mean '%s %s %s'?", strings.Join(words[:p.head], " "), cmp.Or(strings.Join(protos, ","), "tcp"), strings.Join(ports, ","))
 }
 
 func (p *parser) protocols(r *Rule, text string) bool {

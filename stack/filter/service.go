@@ -11,7 +11,7 @@ const HostLabel = "weave.host"
 
 // serviceLabels lists the labels that name a container's service, the most telling first. A container needs all labels of a row.
 var serviceLabels = [][]string{
-	{"com.docker.compose.project", "com.docker.compose.service"},
+	{LabelProject, "com.docker.compose.service"},
 	{"com.docker.swarm.service.name"},
 	{"app.kubernetes.io/name"},
 	{"app", "service"},

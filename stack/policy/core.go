@@ -144,7 +144,7 @@ func (c *Core) recall(in Recall) {
 func entries(list []Endpoint) []entry {
 	out := make([]entry, 0, len(list))
 	for _, e := range list {
-		out = append(out, entry{Key: e.ID, Value: e.Trimmed(""), Removed: len(e.Addrs) == 0})
+		out = append(out, entry{Key: e.ID, Value: e.Trimmed(), Removed: len(e.Addrs) == 0})
 	}
 	return out
 }

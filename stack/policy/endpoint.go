@@ -82,13 +82,13 @@ func (e *Endpoint) Fits() bool {
 	return len(e.Names) <= MaxNames && len(e.Labels) <= MaxLabels && e.fields() <= maxFields && e.bytes() <= MaxBytes
 }
 
-// Trimmed truncates an endpoint to the limits of a message. It prefers the label with a key. If its containers must go, so do the labels on
-// which they disagree.
-func (e Endpoint) Trimmed(key string) Endpoint {
+// Trimmed truncates an endpoint to the limits of a message. It prefers the labels with some keys. If its containers must go, so do the other
+// labels on which they disagree.
+func (e Endpoint) Trimmed(keys ...string) Endpoint {
 	if !e.Fits() {
 		e.Labels = maps.Clone(e.Labels)
 		maps.DeleteFunc(e.Labels, func(k, v string) bool {
-			return k != key && slices.ContainsFunc(e.Containers, func(c Container) bool {
+			return !slices.Contains(keys, k) && slices.ContainsFunc(e.Containers, func(c Container) bool {
 				own, has := c.Labels[k]
 				return has && own != v
 			})
@@ -98,18 +98,18 @@ func (e Endpoint) Trimmed(key string) Endpoint {
 	e.Containers = slices.Clone(e.Containers)
 	for i, c := range e.Containers {
 		one := Endpoint{Names: c.Names, Labels: c.Labels}
-		e.Containers[i].Names, e.Containers[i].Labels = one.within(maxFields, maxFields, MaxBytes, "")
+		e.Containers[i].Names, e.Containers[i].Labels = one.within(maxFields, maxFields, MaxBytes, nil)
 		e.Containers[i].Profile = c.Profile.trimmed()
 	}
 	e.Profile = e.Profile.trimmed()
 	e.Addrs, e.Links, e.LinkLocal = atMost(e.Addrs, MaxAddrs), atMost(e.Links, MaxAddrs), atMost(e.LinkLocal, MaxAddrs)
 	e.Allowed = atMost(e.Allowed, 2*MaxAllowed) // the present and the next
-	e.Names, e.Labels = e.within(MaxNames, MaxLabels, MaxBytes, key)
+	e.Names, e.Labels = e.within(MaxNames, MaxLabels, MaxBytes, keys)
 	return e
 }
 
-// within returns the first names, and as many labels as there is room for, as valid UTF-8. It begins with the label that has a key.
-func (e *Endpoint) within(maxNames, maxLabels, room int, key string) (names []string, labels map[string]string) {
+// within returns the first names, and as many labels as there is room for, as valid UTF-8. It begins with the labels that have some keys.
+func (e *Endpoint) within(maxNames, maxLabels, room int, keys []string) (names []string, labels map[string]string) {
 	room, labels = room-len(e.ID), map[string]string{}
 	keep := func(k string) {
 		v, has := e.Labels[k]
@@ -118,7 +118,9 @@ func (e *Endpoint) within(maxNames, maxLabels, room int, key string) (names []st
 			labels[k], room = v, room-len(k)-len(v)
 		}
 	}
-	keep(key)
+	for _, k := range keys {
+		keep(k)
+	}
 	for _, n := range atMost(e.Names, maxNames) {
 		if len(n) > room {
 			break

@@ -31,7 +31,7 @@ func (pr *Programs) denial(ctx context.Context, q api.DenialRequest) (string, er
 		case v.Rule == "":
 			return denies + " default, since no rule matches", nil
 		default:
-			return fmt.Sprintf("%s line %d: %s", denies, v.Line, v.Rule), nil
+			return denies + " " + v.Cause(), nil
 		}
 	}
 	return "", nil

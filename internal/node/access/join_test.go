@@ -119,7 +119,7 @@ func (r *rig) fail(step string) error {
 	return nil
 }
 
-func (r *rig) Admit(_ context.Context, e policy.Endpoint) (func(), error) {
+func (r *rig) Admit(_ context.Context, e policy.Endpoint, _ runtime.Attachment) (func(), error) {
 	if err := r.fail("admit"); err != nil {
 		return nil, err
 	}

@@ -49,7 +49,7 @@ func (s *Services) whyDown(ctx context.Context, t api.ServiceTarget) string {
 	if pod := slices.IndexFunc(v.Pods, func(p api.PodVerdict) bool { return !p.Allowed }); pod >= 0 {
 		rule = v.Pods[pod].String()
 	} else if v.Rule != "" {
-		rule = fmt.Sprintf("line %d: %s", v.Line, v.Rule)
+		rule = v.Cause()
 	}
 	return fmt.Sprintf("the policy denies it (%s); allow tcp %d from the exporting host", rule, to.Port())
 }

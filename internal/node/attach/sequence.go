@@ -15,6 +15,7 @@ import (
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
+	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/policy"
 )
 
@@ -45,7 +46,7 @@ type Segments interface {
 
 // Policy is the third step; see policies.Enforcer.
 type Policy interface {
-	Admit(context.Context, policy.Endpoint) (done func(), err error)
+	Admit(context.Context, policy.Endpoint, runtime.Attachment) (done func(), err error)
 }
 
 // Grants lets a container use the addresses in its label; see Granter.
@@ -59,7 +60,7 @@ func (s *Sequence) UseGrants(g Grants) { s.grants = g }
 
 // Allow admits further addresses of an attached owner to the policy, and then calls open, which must make them known to the Roster.
 func (s *Sequence) Allow(ctx context.Context, owner string, allowed []netip.Prefix, open func()) error {
-	done, err := s.Policy.Admit(ctx, policy.Endpoint{ID: owner, Allowed: allowed})
+	done, err := s.Policy.Admit(ctx, policy.Endpoint{ID: owner, Allowed: allowed}, runtime.Attachment{})
 	if err != nil {
 		return err
 	}
@@ -79,6 +80,7 @@ type Request struct {
 	Container *runtime.Container // nil for a plain namespace, the host and an unknown container; it may share the Owner's namespace
 	Network   string             // the catalogue's ID, if the interface is new and its network is known
 	Source    Source             // adds to the Addresses; may be nil
+	Sandbox   runtime.Target     // the namespace to which an engine moves the interface, if that is known
 	Names     []string
 	NoNames   bool // not even those from dns-add are registered
 	Late      bool // the container runs whatever happens, so a copy of a single service only loses its names
@@ -108,6 +110,11 @@ type Pending struct {
 // Prepare claims the service, takes the addresses and admits them to the policy. After an error nothing is left.
 func (s *Sequence) Prepare(ctx context.Context, r Request) (*Pending, error) {
 	p := &Pending{Request: r, names: s.Names, grants: s.grants, unclaim: func(context.Context) {}}
+	if r.Container != nil && !r.Late {
+		if err := CheckLabels(*r.Container); err != nil {
+			return nil, err
+		}
+	}
 	if r.Container != nil && s.grants != nil {
 		done, err := s.grants.Expect(ctx, *r.Container)
 		defer done()
@@ -134,13 +141,23 @@ func (s *Sequence) Prepare(ctx context.Context, r Request) (*Pending, error) {
 		p.ends = append(p.ends, done)
 	}
 	if !r.Unwired {
-		done, err := s.Policy.Admit(ctx, s.Roster.Coming(p.Request.Request, p.Container, p.Names))
+		at := p.Port().Attachment
+		at.Target = cmp.Or(at.Target, p.Sandbox)
+		done, err := s.Policy.Admit(ctx, s.Roster.Coming(p.Request.Request, p.Container, p.Names), at)
 		if err != nil {
 			return nil, p.Abort(ctx, err)
 		}
 		p.ends = append(p.ends, done)
 	}
 	return p, nil
+}
+
+// CheckLabels returns an error if a label that restricts a container's connections cannot be read.
+func CheckLabels(c runtime.Container) error {
+	if err := filter.CheckLabels(c.Labels); err != nil {
+		return api.Invalid(err.Error())
+	}
+	return nil
 }
 
 // take is the second step. No later one may wait for an address, because a join waits for them before its host gets any.

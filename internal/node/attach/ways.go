@@ -181,9 +181,9 @@ func (w *Ways) Lease(ctx context.Context, r ports.Request, from Source, c *runti
 	})
 }
 
-// Introduce makes the preview of a leased port's container known to all hosts, before its program runs.
-func (w *Ways) Introduce(ctx context.Context, p ports.Port) error {
-	r := Request{Request: requestOf(p, p.OwnerID()), NoNames: true, Late: true}
+// Introduce makes the preview of a leased port's container known to all hosts, before its program runs. t is its namespace, or zero.
+func (w *Ways) Introduce(ctx context.Context, p ports.Port, t runtime.Target) error {
+	r := Request{Request: requestOf(p, p.OwnerID()), Sandbox: t, NoNames: true, Late: true}
 	if p.Endpoint.Driver.HasNames() {
 		r.Container = w.Records.Preview(p.Endpoint.ID)
 	}
@@ -226,7 +226,7 @@ func (w *Ways) Assign(ctx context.Context, c runtime.Container, e runtime.Endpoi
 	})
 	named := c
 	named.Aliases = w.Naming.EndpointAliases(c, e)
-	r := Request{Request: requestOf(p, c.ID), Container: &named, Names: w.Naming.Of(named), Late: true}
+	r := Request{Request: requestOf(p, c.ID), Sandbox: t, Container: &named, Names: w.Naming.Of(named), Late: true}
 	defer w.DescribePorts(ctx, r.Port())
 	return w.complete(ctx, r, w.assign(e.ID, c.ID), w.place(p, c, t))
 }

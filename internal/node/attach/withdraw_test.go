@@ -19,7 +19,7 @@ import (
 // slowSteps are the steps before and after the wiring of an interface.
 type slowSteps struct{ admit, register time.Duration }
 
-func (s *slowSteps) Admit(context.Context, policy.Endpoint) (func(), error) {
+func (s *slowSteps) Admit(context.Context, policy.Endpoint, runtime.Attachment) (func(), error) {
 	time.Sleep(s.admit)
 	return func() {}, nil
 }

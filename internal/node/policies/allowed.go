@@ -36,10 +36,13 @@ func (l *Enforcer) withAllowed(base *filter.Document) *filter.Document {
 }
 
 func (l *Enforcer) allowedSides() filter.AllowedSides {
-	var holders []filter.Holder
+	return l.allowed.base.Allowed(l.allowedHolders())
+}
+
+func (l *Enforcer) allowedHolders() (holders []filter.Holder) {
 	for k := range l.allowed.holders {
 		e := l.Table.Get(k)
 		holders = append(holders, filter.Holder{Endpoint: l.Table.ForFilter(k, e), Allowed: e.Allowed})
 	}
-	return l.allowed.base.Allowed(holders)
+	return holders
 }

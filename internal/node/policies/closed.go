@@ -3,6 +3,7 @@ package policies
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -12,12 +13,12 @@ import (
 	"weave.example/weave/stack/policy"
 )
 
-// denies reports whether the network has a policy that is no audit.
+// denies reports whether this host enforces a label, or a policy that is no audit.
 func (l *Enforcer) denies() bool { return l.doc != nil && !l.doc.Audit }
 
 // require runs a check on the loop, if the policy denies anything.
 func (l *Enforcer) require(ctx context.Context, check func(policy.Endpoint) error, e policy.Endpoint) error {
-	if l.current.Load().Text == "" {
+	if l.current.Load().Text == "" && l.Shown.Load() == nil {
 		return nil
 	}
 	var refusal error
@@ -62,21 +63,19 @@ func (l *Enforcer) checkInForce(e policy.Endpoint) error {
 	return nil
 }
 
+// checkFence returns why the namespace of an endpoint that the loop has read lacks its fence.
+func (l *Enforcer) checkFence(ctx context.Context, id string) error {
+	var fault error
+	_, err := l.ask(ctx, inspection(func() { fault = l.fences.spaces[l.fences.of[id]].fault() }))
+	if err != nil || fault == nil {
+		return err
+	}
+	return fmt.Errorf("%w: %v", api.ErrUnenforced, fault)
+}
+
 // noteUncovered records which addresses of this host's endpoints in an input the core has left out, and reports whether these have changed.
 func (l *Enforcer) noteUncovered(in policy.Input) (changed bool) {
-	var list []policy.Endpoint
-	switch in := in.(type) {
-	case policy.Changed:
-		list = in.Endpoints
-	case policy.Own:
-		list = slices.Clip(in.Endpoints)
-		for id := range l.uncovered {
-			if !slices.ContainsFunc(list, func(e policy.Endpoint) bool { return e.ID == id }) {
-				list = append(list, policy.Endpoint{ID: id})
-			}
-		}
-	}
-	for _, e := range list {
+	for _, e := range ownIn(in, maps.Keys(l.uncovered)) {
 		known := l.Table.Get(members.Key{Origin: l.Name, ID: e.ID})
 		left := slices.DeleteFunc(slices.Concat(e.Addrs, e.LinkLocal), func(a netip.Addr) bool {
 			return slices.Contains(known.Addrs, a) || slices.Contains(known.LinkLocal, a)

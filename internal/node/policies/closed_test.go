@@ -1,6 +1,7 @@
 package policies
 
 import (
+	"context"
 	"log/slog"
 	"net/netip"
 	"strconv"
@@ -11,6 +12,7 @@ import (
 	"weave.example/weave/internal/node/cluster"
 	"weave.example/weave/internal/node/dataplane/datapath"
 	"weave.example/weave/peer"
+	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
 	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/policy"
@@ -22,6 +24,10 @@ func (noEndpoints) Endpoints() []policy.Endpoint       { return nil }
 func (noEndpoints) Endpoint(id string) policy.Endpoint { return policy.Endpoint{ID: id} }
 func (noEndpoints) Stopped(string) []filter.Container  { return nil }
 func (noEndpoints) Count() int                         { return 0 }
+func (noEndpoints) Recorded(string) []filter.Claim     { return nil }
+
+func (noEndpoints) Attachments(string) []runtime.Attachment                        { return nil }
+func (noEndpoints) Fence(context.Context, runtime.Attachment, runtime.Fence) error { return nil }
 
 // userLoop returns a loop without root or a mesh, which has received some policies.
 func userLoop(texts ...string) *Enforcer {
@@ -34,6 +40,7 @@ func userLoop(texts ...string) *Enforcer {
 		core:      policy.New(policy.Config{Name: name, Incarnation: 1, Rand: cluster.NewRand()}),
 		log:       slog.New(slog.DiscardHandler),
 		user:      policyUser{counts: filter.NewCounts()},
+		fences:    newFences(),
 		uncovered: map[string][]netip.Addr{},
 	}
 	for _, text := range texts {

@@ -113,7 +113,7 @@ func (l *Enforcer) askAll(ctx context.Context, hosts map[peer.Name]string, c cha
 // while each host knows only its own, and the other host would deny a first packet that the rules allow.
 func (l *Enforcer) spread(ctx context.Context) error {
 	r, err := l.ask(ctx, catchUp{})
-	if err != nil || l.Shown.Load() == nil || l.calls.Load() == nil {
+	if err != nil || !r.guarded || l.calls.Load() == nil {
 		return err
 	}
 	l.spreading.Lock()

@@ -21,6 +21,7 @@ import (
 	"weave.example/weave/internal/util/failure"
 	"weave.example/weave/peer"
 	"weave.example/weave/peer/gossip"
+	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
 	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/policy"
@@ -47,8 +48,10 @@ type Enforcer struct {
 	Shown     atomic.Pointer[api.PolicyStatus]
 	current   atomic.Pointer[policy.Document] // the core's document, for other goroutines
 	disputes  atomic.Pointer[[]string]        // see noteDisputes
+	unfenced  atomic.Pointer[[]string]        // see noteFences
 	touched   touched
-	doc       *filter.Document        // nil if there is no policy
+	parsed    *filter.Document        // the network's policy, or nil
+	doc       *filter.Document        // what this host enforces: that policy and the claims; nil if there is neither
 	fault     string                  // the error of the last write to the kernel, until a retry succeeds
 	unread    *api.PolicyLapse        // why the network's policy is not doc, or nil
 	readable  string                  // the last text that this release could read
@@ -62,6 +65,9 @@ type Enforcer struct {
 	user      policyUser
 	members   *filter.Members
 	allowed   allowed
+	claims    claims
+	fences    fences
+	opening   bool                      // the saved state is not complete yet, so an earlier daemon's rules must stay
 	clients   map[string]bool           // by name
 	sites     map[string][]netip.Prefix // by the client's name
 	outdated  chan struct{}
@@ -99,13 +105,18 @@ type Endpoints interface {
 	// Stopped returns the containers that may start in an owner's namespace without notice. It may include some that run.
 	Stopped(ownerID string) []filter.Container
 	Count() int
+	// Recorded returns the claims for a label of the containers that this host has had, and that are not removed.
+	Recorded(label string) []filter.Claim
+	// Attachments returns an owner's interfaces. Their Target is zero while the namespace is not known.
+	Attachments(ownerID string) []runtime.Attachment
+	Fence(context.Context, runtime.Attachment, runtime.Fence) error
 }
 
 // remote reports whether another peer has announced the endpoint.
 func (l *Enforcer) remote(k members.Key) bool { return k.Origin != l.Name && !k.Origin.IsZero() }
 
 // policyTimes holds the deadlines of periodic work. A zero time means that nothing is due.
-type policyTimes struct{ save, retry, count time.Time }
+type policyTimes struct{ save, retry, count, fence time.Time }
 
 // policyUser is the state for enforcement in the data plane.
 type policyUser struct {
@@ -134,6 +145,7 @@ type policyReply struct {
 	verdict   api.PolicyVerdict
 	document  policy.Document
 	endpoints gossip.Held
+	guarded   bool            // a policy or some host's label may deny a new container
 	written   <-chan struct{} // see inForce
 	err       error
 }
@@ -183,7 +195,7 @@ func (l *Enforcer) deadline() time.Time {
 		return time.Now()
 	}
 	var first time.Time
-	for _, t := range []time.Time{l.core.Deadline(), l.due.save, l.due.retry, l.due.count} {
+	for _, t := range []time.Time{l.core.Deadline(), l.due.save, l.due.retry, l.due.count, l.due.fence} {
 		if !t.IsZero() && (first.IsZero() || t.Before(first)) {
 			first = t
 		}
@@ -227,6 +239,7 @@ func (l *Enforcer) step(now time.Time, in any) (fx effects) {
 			fx.Send = append(fx.Send, l.feed(now, change.(policy.Input))...)
 		}
 		r.endpoints = l.core.Held(l.Name)
+		r.guarded = l.doc != nil || len(l.claims.holders) > 0
 		r.written = l.writing.done
 	case statusQuestion:
 		r.status = l.Show()
@@ -234,6 +247,9 @@ func (l *Enforcer) step(now time.Time, in any) (fx effects) {
 		r.verdict, r.err = l.test(in)
 	default:
 		fx.Reply = nil
+	}
+	if !l.opening {
+		l.writeFences()
 	}
 	l.waiting = slices.DeleteFunc(l.waiting, func(ended func() bool) bool { return ended() })
 	return fx
@@ -247,7 +263,11 @@ func (l *Enforcer) runDue(now time.Time) {
 	if !l.due.retry.IsZero() && now.After(l.due.retry) && l.writing.done == nil {
 		l.retry()
 	}
+	if !l.due.fence.IsZero() && now.After(l.due.fence) {
+		l.retryFences()
+	}
 	if l.doc != nil && now.After(l.due.count) {
+		l.dropClaims()
 		l.Show()
 	}
 }
@@ -271,6 +291,7 @@ func (l *Enforcer) feed(now time.Time, in policy.Input) []peer.SendMessage {
 				"overruled", l.command(c), "by", l.command(d.Command()))
 		}
 	}
+	defer l.locateAll(in)
 	changes := l.record(fx.Changes)
 	if l.noteUncovered(in) && l.denies() {
 		l.applyDocument()
@@ -346,9 +367,12 @@ func openEnforcer(host Config, log *slog.Logger) *Enforcer {
 		uncovered: map[string][]netip.Addr{},
 		dirty:     map[peer.Name]bool{},
 		user:      policyUser{counts: filter.NewCounts()},
+		fences:    newFences(),
+		opening:   true,
 	}
 	l.touched.all, l.touched.owners = true, map[string]bool{}
 	was := l.load()
+	l.fences.doubt = was.Document.Version > 0
 	l.loop = coreloop.New(driver{
 		Step: l.step, Deadline: l.deadline, Look: l.poll, Tick: policy.Tick{},
 		Message: func(from peer.Name, data []byte) any { return policy.Message{From: from, Data: data} },
@@ -357,6 +381,7 @@ func openEnforcer(host Config, log *slog.Logger) *Enforcer {
 		l.loop.Feed(r)
 	}
 	l.current.Store(new(l.core.Document()))
+	l.opening = false
 	l.applyDocument()
 	return l
 }

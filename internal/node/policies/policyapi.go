@@ -64,6 +64,9 @@ func (l *Enforcer) Describe(ctx context.Context, d *api.Description) {
 	if texts := l.disputes.Load(); texts != nil {
 		d.AddProblems(api.ProblemDenial, *texts...)
 	}
+	if texts := l.unfenced.Load(); texts != nil {
+		d.AddProblems(api.ProblemPolicy, *texts...)
+	}
 	if d.Policy = l.Shown.Load(); d.Policy == nil {
 		return
 	}
@@ -115,7 +118,7 @@ func (l *Enforcer) setPolicy(ctx context.Context, given string, audit bool) (war
 
 // ClearPolicy implements api.ClearPolicy.
 func (l *Enforcer) ClearPolicy(ctx context.Context) (api.Warnings, error) {
-	had := l.Shown.Load() != nil
+	had := l.current.Load().Text != ""
 	_, warnings, err := l.change(ctx, policy.Set{})
 	if !had && err == nil {
 		warnings = append(warnings, "there was no policy")
@@ -195,12 +198,16 @@ func (l *Enforcer) Show() api.PolicyStatus {
 	}
 	s.Closed = refusal.Closed || l.unread != nil && l.unread.Closed || l.denies() && len(l.uncovered) > 0
 	s.Default = l.doc.Default.String()
-	s.Draft = l.doc.Draft != nil
+	s.Draft = l.doc.Draft != nil && !s.Audit
+	s.OnlyLabels = l.parsed == nil
 	for g, n := range l.members.Sizes() {
 		s.Groups = append(s.Groups, api.PolicyGroup{Name: l.doc.Groups[g].Name, Addresses: n})
 	}
 	counts := l.counts()
 	for i := range l.doc.Rules {
+		if i < l.doc.Claimed && l.doc.Rules[i].Action == filter.Allow { // it decides nothing
+			continue
+		}
 		text := l.doc.RuleText(i)
 		c := counts[text]
 		s.Rules = append(s.Rules, api.PolicyRule{Line: l.doc.Rules[i].Line, Text: text, Packets: c.Packets, Bytes: c.Bytes})
@@ -303,7 +310,7 @@ func (l *Enforcer) test(q testQuestion) (api.PolicyVerdict, error) {
 	if !ok {
 		return v, api.Invalid(fmt.Sprintf("%s and %s have no addresses of the same family", q.from, q.to))
 	}
-	v = api.PolicyVerdict{Allowed: true, NoPolicy: l.doc == nil, From: l.describe(a), To: l.describe(b), Service: q.service}
+	v = api.PolicyVerdict{Allowed: true, NoPolicy: l.parsed == nil, From: l.describe(a), To: l.describe(b), Service: q.service}
 	if l.doc != nil {
 		verdict := l.members.Explain(a.addr, b.addr, proto, port)
 		v.Allowed, v.From.Groups, v.To.Groups = verdict.Action == filter.Allow, verdict.From, verdict.To
@@ -321,6 +328,13 @@ func (l *Enforcer) test(q testQuestion) (api.PolicyVerdict, error) {
 		if v.Allowed && l.doc.Draft != nil {
 			l.testDraft(&v, a, b, proto, port)
 		}
+		noteLabel(&v, l.doc, verdict)
+	}
+	l.testClaim(&v, a, b, proto, port)
+	l.testOutside(&v, a, b, proto, port)
+	if v.ByLabel() {
+		source := l.Table.ForFilter(a.holder, l.Table.Get(a.holder))
+		v.From.Word = cmp.Or(source.PeerWord(), v.From.Address)
 	}
 	v.Lapse = l.lapseBetween(a, b)
 	v.Apart, v.Routed = d == apart, d == routed
@@ -328,12 +342,12 @@ func (l *Enforcer) test(q testQuestion) (api.PolicyVerdict, error) {
 	return v, nil
 }
 
-// InForce returns the policy that this host enforces, or nil. By then the Table has all changes of this host's endpoints.
+// InForce returns the policy that this host enforces with the labels of all hosts, or nil. By then the Table has all changes of this host's endpoints.
 func (l *Enforcer) InForce(ctx context.Context) (*filter.Document, error) {
 	var doc *filter.Document
 	if _, err := l.ask(ctx, inspection(func() {
 		if l.unread == nil && l.refusal().Err == nil {
-			doc = l.doc
+			doc = l.explained()
 		}
 	})); err != nil {
 		return nil, err

@@ -70,6 +70,7 @@ func (l *Enforcer) pollClients() []any {
 	l.changed(changes)
 	if !maps.EqualFunc(sites, l.sites, slices.Equal) {
 		l.Table.SetSites(sites)
+		l.claims.all = nil
 		if l.sites = sites; l.doc != nil {
 			l.applyDocument()
 		}

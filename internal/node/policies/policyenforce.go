@@ -2,6 +2,8 @@ package policies
 
 import (
 	"hash/maphash"
+	"maps"
+	"slices"
 	"time"
 
 	"weave.example/weave/internal/node/addresses/members"
@@ -11,7 +13,7 @@ import (
 	"weave.example/weave/stack/policy"
 )
 
-// applyDocument parses the core's document and enforces it.
+// applyDocument parses the core's document, and enforces it together with the labels of this host's containers.
 func (l *Enforcer) applyDocument() {
 	defer queue.Wake(l.outdated)
 	defer l.noteDisputes()
@@ -25,22 +27,30 @@ func (l *Enforcer) applyDocument() {
 		}
 	}
 	if d.Text == "" {
-		l.doc, l.members, l.unread = nil, nil, nil
-		l.readable = ""
+		l.parsed, l.unread, l.readable = nil, nil, ""
+	} else {
+		l.parsed = l.parse(d)
+	}
+	l.fenceAll()
+	l.claims.inForce, l.claims.all = l.ownClaims(), nil
+	doc := l.parsed.WithClaims(slices.Collect(maps.Keys(l.claims.inForce)))
+	if doc == nil {
+		l.doc, l.members = nil, nil
 		l.due.count = time.Time{}
 		l.noteUntracked(l.untracked.count)
 		l.noteResult(l.enforce())
 		l.Shown.Store(nil)
 		return
 	}
-	doc := l.barUncovered(l.withAllowed(l.parse(d).WithSites(l.sites)))
+	doc = l.barUncovered(l.withAllowed(doc.WithSites(l.sites)))
 	l.doc = doc
 	l.members = filter.NewMembers(doc)
 	for k, e := range all {
 		l.members.Put(l.Table.ForFilter(k, e))
 	}
 	l.noteResult(l.enforce())
-	l.log.Info("policy", "version", d.Number, "author", d.Author, "rules", len(doc.Rules), "groups", len(doc.Groups), "audit", doc.Audit)
+	l.log.Info("policy", "version", d.Number, "author", d.Author, "rules", len(doc.Rules), "groups", len(doc.Groups), "audit", doc.Audit,
+		"labels", len(l.claims.inForce))
 	l.Show()
 }
 
@@ -104,12 +114,12 @@ func (l *Enforcer) noteResult(err error) {
 // changed applies added, removed and modified endpoints.
 func (l *Enforcer) changed(list []policy.Change) { l.enforceChanges(l.record(list)) }
 
-// record puts changes of endpoints into the table, and returns the changes of members. If allowed addresses change sides, it
-// enforces the whole policy instead.
+// record puts changes of endpoints into the table, and returns the changes of members. If allowed addresses change sides, or a
+// label is new, it enforces the whole policy instead.
 func (l *Enforcer) record(list []policy.Change) []filter.Change {
 	defer l.noteDisputes()
 	var all []filter.Change
-	holders := false
+	var holders, labelled bool
 	for _, c := range list {
 		k := members.Key{Origin: c.Origin, ID: c.ID}
 		if l.Table.Put(k, c.Endpoint) {
@@ -122,17 +132,21 @@ func (l *Enforcer) record(list []policy.Change) []filter.Change {
 		if l.remote(k) && l.remembers() {
 			l.saveLater(c.Origin)
 		}
+		e := l.Table.ForFilter(k, c.Endpoint)
+		labelled = l.noteClaim(k, e) || labelled
 		if l.members == nil {
 			continue
 		}
-		e := l.Table.ForFilter(k, c.Endpoint)
 		if len(c.Addrs) == 0 {
 			all = append(all, l.members.Remove(e.ID)...)
 		} else {
 			all = append(all, l.members.Put(e)...)
 		}
 	}
-	if holders && l.doc != nil && !l.allowed.sides.Equal(l.allowedSides()) {
+	if holders {
+		l.claims.all = nil
+	}
+	if labelled && !l.opening || holders && l.doc != nil && !l.allowed.sides.Equal(l.allowedSides()) {
 		l.applyDocument()
 		return nil
 	}
@@ -162,20 +176,23 @@ func KernelChanges(all []filter.Change) []runtime.PolicyChange {
 
 // KernelPolicy converts a policy for runtime/netlink.
 func KernelPolicy(d *filter.Document, m *filter.Members) *runtime.Policy {
-	p := &runtime.Policy{Allow: d.Default == filter.Allow, Audit: d.Audit}
+	p := &runtime.Policy{Allow: d.Default == filter.Allow, Audit: d.Audit, Claimed: d.Claimed}
 	sides := m.All()
 	for i := range d.Operands {
 		o := &d.Operands[i]
 		p.Sides = append(p.Sides, runtime.Side{Text: o.Text, Any: o.Any, Dynamic: o.Dynamic(), Hosts: i == d.Hosts, Nets: o.Nets()})
 		p.Members = append(p.Members, sides[i])
 	}
-	for i := range d.Rules {
-		r := &d.Rules[i]
-		one := runtime.PolicyRule{Text: d.RuleText(i), Allow: r.Action == filter.Allow, From: r.From, To: r.To, Protos: r.Protos}
-		for _, ports := range r.Ports {
-			one.Ports = append(one.Ports, runtime.PortRange(ports))
-		}
-		p.Rules = append(p.Rules, one)
+	for i, r := range d.Rules {
+		p.Rules = append(p.Rules, kernelRule(r, d.RuleText(i)))
 	}
 	return p
+}
+
+func kernelRule(r filter.Rule, text string) runtime.PolicyRule {
+	out := runtime.PolicyRule{Text: text, Allow: r.Action == filter.Allow, From: r.From, To: r.To, Protos: r.Protos}
+	for _, ports := range r.Ports {
+		out.Ports = append(out.Ports, runtime.PortRange(ports))
+	}
+	return out
 }

@@ -27,8 +27,8 @@ func (l *Enforcer) previewPolicy(ctx context.Context, q api.PolicySource) (chang
 	var enforcedText string
 	if _, err := l.ask(ctx, inspection(func() {
 		doc = doc.WithSites(l.sites)
-		if l.denies() {
-			enforced = l.doc
+		if l.parsed != nil && !l.parsed.Audit {
+			enforced = l.parsed.WithSites(l.sites)
 			enforcedText = l.readable
 		}
 	})); err != nil {

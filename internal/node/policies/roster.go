@@ -1,6 +1,7 @@
 package policies
 
 import (
+	"context"
 	"slices"
 	"strings"
 
@@ -93,6 +94,30 @@ func (r *Roster) Stopped(ownerID string) (all []filter.Container) {
 		all = append(all, filter.Container{Names: one.Names, Labels: one.Labels})
 	}
 	return all
+}
+
+// Recorded returns the claims for a label of the containers that have a record.
+func (r *Roster) Recorded(label string) (all []filter.Claim) {
+	for _, id := range r.Records.IDs() {
+		if c := r.Records.Container(id); c.Labels[label] != "" {
+			all = append(all, (&filter.Endpoint{Names: []string{c.Name}, Labels: c.Labels}).Claim(label))
+		}
+	}
+	return all
+}
+
+// Attachments returns an owner's interfaces, each with its namespace if that is known.
+func (r *Roster) Attachments(ownerID string) (all []runtime.Attachment) {
+	for _, p := range r.Ports.Of(ownerID) {
+		p.Target = p.Namespace()
+		all = append(all, p.Attachment)
+	}
+	return all
+}
+
+// Fence replaces the fence of a namespace.
+func (r *Roster) Fence(ctx context.Context, a runtime.Attachment, f runtime.Fence) error {
+	return r.Ports.Fence(ctx, a, f)
 }
 
 // beside returns the containers that run beside a port's owner.

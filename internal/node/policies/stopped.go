@@ -80,7 +80,7 @@ func (l *Enforcer) withOtherHosts(ctx context.Context, v api.PolicyVerdict) api.
 func (l *Enforcer) hostsOf(v api.PolicyVerdict) map[peer.Name]string {
 	hosts := map[peer.Name]string{}
 	for _, e := range []api.PolicyEnd{v.From, v.To} {
-		if name, err := peer.ParseName(e.Origin); err == nil && name != l.Name && !v.NoPolicy {
+		if name, err := peer.ParseName(e.Origin); err == nil && name != l.Name && (!v.NoPolicy || v.Label != "") {
 			hosts[name] = e.Peer
 		}
 	}

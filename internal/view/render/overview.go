@@ -99,7 +99,7 @@ func thisHost(r api.Report, list api.HostList) string {
 		text += ". The network has a password."
 	}
 	switch {
-	case r.Policy == nil:
+	case r.Policy == nil, r.Policy.OnlyLabels:
 	case r.Policy.Audit:
 		text += " Its policy only audits."
 	default:

@@ -52,12 +52,20 @@ func Verdict(v api.PolicyVerdict) string {
 		return b.String()
 	case denied:
 		fmt.Fprintf(&b, "%s by network policies of Kubernetes\n", what)
+	case v.Rule != "":
+		fmt.Fprintf(&b, "%s by %s\n", what, v.Cause())
+	case v.Label != "" && (v.NoPolicy || v.Outside):
+		fmt.Fprintf(&b, "%s by a label: %s\n", what, v.Label)
+		v.Label = ""
 	case v.NoPolicy:
 		fmt.Fprintf(&b, "%s: there is no policy\n", what)
-	case v.Rule == "":
-		fmt.Fprintf(&b, "%s by default\n", what)
+	case v.Outside:
+		fmt.Fprintf(&b, "%s: it is outside weave's networks, and no rule denies that address\n", what)
 	default:
-		fmt.Fprintf(&b, "%s by line %d: %s\n", what, v.Line, v.Rule)
+		fmt.Fprintf(&b, "%s by default\n", what)
+	}
+	if v.Label != "" && !v.ByLabel() {
+		fmt.Fprintf(&b, "a label allows it: %s\n", v.Label)
 	}
 	for _, p := range v.Pods {
 		fmt.Fprintln(&b, p)
@@ -107,7 +115,11 @@ func ownPolicy(s api.PolicyStatus) string {
 		return "no policy: everything is allowed\n" + overruled(s)
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "version %d, set at %s on %s\n", s.Version, s.SetAt.UTC().Format(time.DateTime), s.Author)
+	if s.OnlyLabels {
+		b.WriteString("no policy: only the labels of containers restrict them\n")
+	} else {
+		fmt.Fprintf(&b, "version %d, set at %s on %s\n", s.Version, s.SetAt.UTC().Format(time.DateTime), s.Author)
+	}
 	if s.Fault != "" {
 		fmt.Fprintf(&b, "not enforced on this host: %s\n", s.Fault)
 	}
@@ -142,7 +154,7 @@ func ownPolicy(s api.PolicyStatus) string {
 func overruled(s api.PolicyStatus) string {
 	var b strings.Builder
 	for _, c := range s.Overruled {
-		fmt.Fprintf(&b, "overruled: %s, unknown to %s; repeat it if it should apply\n", c, api.PolicyCommand{Author: s.Author, SetAt: s.SetAt, Cleared: s.Text == "" && s.Default == ""})
+		fmt.Fprintf(&b, "overruled: %s, unknown to %s; repeat it if it should apply\n", c, api.PolicyCommand{Author: s.Author, SetAt: s.SetAt, Cleared: s.OnlyLabels || s.Text == "" && s.Default == ""})
 	}
 	return b.String()
 }

@@ -24,6 +24,7 @@ import (
 //	       └► first4            accepts essential protocols, DNS, and ICMP errors about flows
 //	            ├► redo4        judges the reply to an older flow by again4, which has the rules reversed
 //	            └► rules4       the policy's rules in the order of its plan (runtime.PlanPolicy), then the default
+//	                 │               with labels: their rules, and the above in rest-rules4
 //	                 │  seeing4 records the addresses, see policyseen.go
 //	                 │  run4-…  a run of rules, named after its content
 //	                 ├► denied4      counts the packet by client and service, and drops it

@@ -36,11 +36,20 @@ func (w variant) chain() string {
 	return w.set("rules")
 }
 
-// rules generates the policy's rules and its default.
+// rest returns the chain with the rules after those of labels.
+func (w variant) rest() string { return "rest-" + w.chain() }
+
+// rules generates the rules of labels, the policy's own and its default.
 func (p *program) rules(w variant) {
-	p.rule(w.chain(), nft.Jump(w.set("seeing")))
-	p.parts(w, w.chain(), nil, p.plan.Parts)
-	p.rule(w.chain(), w.ending(countDefault, p.policy.Allow))
+	c := w.chain()
+	p.rule(c, nft.Jump(w.set("seeing")))
+	if p.policy.Claimed > 0 {
+		p.parts(w, c, nil, p.plan.Claims)
+		p.rule(c, nft.Goto(w.rest()))
+		c = w.rest()
+	}
+	p.parts(w, c, nil, p.plan.Parts)
+	p.rule(c, w.ending(countDefault, p.policy.Allow))
 }
 
 // parts adds the rules of parts to a chain, directly or behind jumps. in is their leaf, or nil.
@@ -156,6 +165,9 @@ func (p *program) content(w variant, in *runtime.PolicyLeaf, parts []runtime.Pol
 func (p *program) oneRule(w variant, chain string, in *runtime.PolicyLeaf, number int) {
 	r := &p.policy.Rules[number]
 	end := w.ending(counterName(r.Text), r.Allow)
+	if number < p.policy.Claimed && r.Allow {
+		end = nft.Goto(w.rest())
+	}
 	for _, service := range w.services(r, in) {
 		for _, from := range p.side(w, r.From, w.back) {
 			for _, to := range p.side(w, r.To, !w.back) {
@@ -197,6 +209,11 @@ func (p *program) side(w variant, side int, dest bool) []nft.Expr {
 	if len(list) > fewNets {
 		return append(out, nft.Seq(f.typed(), nft.Network(at, f.Size, nft.R0), nft.InSet(p.netSet(f, side), nft.R0)))
 	}
+	return append(out, f.within(at, list)...)
+}
+
+// within returns a match for each of some intervals, for the address at an offset.
+func (f *family) within(at uint32, list []nft.Element) (out []nft.Expr) {
 	for len(list) > 0 {
 		match := nft.Seq(nft.Network(at, f.Size, nft.R0), nft.Compare(unix.NFT_CMP_GTE, nft.R0, list[0].Key...))
 		if list = list[1:]; len(list) > 0 && list[0].End {

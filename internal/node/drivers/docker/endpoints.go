@@ -191,5 +191,5 @@ func (n *Nets) await(ctx context.Context, id string) (k known, err error) {
 // Join implements plugin.Driver.
 func (n *Nets) Join(ctx context.Context, network, id, sandbox string) (plugin.Joined, error) {
 	k, _ := n.lookup(network)
-	return n.HandOver(ctx, id, sandbox, k.Segment, k.Options), nil
+	return n.HandOver(ctx, id, sandbox, k.Segment, k.Options)
 }

@@ -197,8 +197,8 @@ func (w wires) Lease(ctx context.Context, r ports.Request, from attach.Source, _
 	return nil
 }
 
-func (w wires) HandOver(context.Context, string, string, uint16, runtime.NetworkOptions) plugin.Joined {
-	return plugin.Joined{Move: "veth"}
+func (w wires) HandOver(context.Context, string, string, uint16, runtime.NetworkOptions) (plugin.Joined, error) {
+	return plugin.Joined{Move: "veth"}, nil
 }
 
 func (w wires) ExpectPorts(string, []runtime.PublishedPort) {}

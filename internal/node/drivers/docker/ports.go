@@ -45,6 +45,9 @@ func (w wiring) Lease(ctx context.Context, r ports.Request, from attach.Source, 
 	if mtu := r.FitMTU(w.Bridge.MTU()); v6 && mtu < runtime.MinIPv6MTU { // dockerd would fail after Join
 		return fmt.Errorf("IPv6 needs an MTU of %d, and this network has %d: launch weave with a larger --mtu, or use a network without --ipv6", runtime.MinIPv6MTU, mtu)
 	}
+	if err := w.checkNamed(ctx, container); err != nil {
+		return err
+	}
 	r.Owner = r.Endpoint.ID
 	r.Addresses = r.Endpoint.Addresses
 	if r.Segment == 0 {
@@ -57,7 +60,7 @@ func (w wiring) Lease(ctx context.Context, r ports.Request, from attach.Source, 
 }
 
 // HandOver may be called before the namespace exists. Part.Started makes up for whatever it cannot do.
-func (w wiring) HandOver(ctx context.Context, id, sandbox string, segment uint16, options runtime.NetworkOptions) (j plugin.Joined) {
+func (w wiring) HandOver(ctx context.Context, id, sandbox string, segment uint16, options runtime.NetworkOptions) (j plugin.Joined, err error) {
 	if p, _ := w.Ports.Endpoint(id); p.Unwired { // it joins again after Leave
 		if err := w.Lease(ctx, ports.Request{Endpoint: p.Endpoint, MAC: p.MAC, Segment: segment, Options: options}, nil, ""); err != nil {
 			w.Log.Warn("cannot create an interface; its container runs without it", "endpoint", id, "err", err)
@@ -67,13 +70,17 @@ func (w wiring) HandOver(ctx context.Context, id, sandbox string, segment uint16
 	first := w.Ports.OwnerIn(t) == "" && !slices.ContainsFunc(w.Ports.Endpoints(), func(o ports.Port) bool { return o.Endpoint.Sandbox == sandbox })
 	p, wired := w.Ports.SetSandbox(id, sandbox)
 	if !wired {
-		return j
+		return j, nil
 	}
 	if first { // dockerd fails if a route already exists. Ports.Moved adds those of further interfaces
 		j.Routes = w.Bridge.LeaseRoutes(p.MulticastRoute)
 	}
 	w.preview(p.Endpoint)
-	if err := w.Ways.Introduce(ctx, p); err != nil {
+	err = w.Ways.Introduce(ctx, p, t)
+	if refusal := w.refuseLabels(id, t, err); refusal != nil {
+		return j, refusal
+	}
+	if err != nil {
 		w.Log.Warn("cannot put the policy in force for a container; trying again when it runs", "endpoint", id, "err", err)
 	}
 	// Since Docker 28 the namespace exists by now, and dockerd waits. Earlier versions create it after Join.
@@ -87,7 +94,7 @@ func (w wiring) HandOver(ctx context.Context, id, sandbox string, segment uint16
 	})
 	j.Move = p.FreeEnd()
 	j.Prefix = cmp.Or(w.prefixFor(ctx, p.Endpoint), options.Prefix)
-	return j
+	return j, nil
 }
 
 // ChosenByDocker returns the containers' addresses that neither weave nor the user has chosen.

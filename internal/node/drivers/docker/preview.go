@@ -2,17 +2,16 @@ package docker
 
 import (
 	"context"
+	"fmt"
 	"time"
 
+	"weave.example/weave/internal/node/attach"
 	"weave.example/weave/internal/node/wiring/ports"
-	"weave.example/weave/internal/util/wait"
+	"weave.example/weave/runtime"
 )
 
-const (
-	// previewWait is how long a container's start waits for its preview, which may take previewTimeout.
-	previewWait    = 500 * time.Millisecond
-	previewTimeout = 2 * time.Second
-)
+// previewTimeout is how long a container's start waits for its preview.
+const previewTimeout = 2 * time.Second
 
 // preview finds the name and labels of the container for which Docker has created an endpoint, and lends them to it. Docker reports the
 // container only once its program runs. The policy would hold back its first packets until then, and a short job would stay nameless.
@@ -22,19 +21,47 @@ func (w wiring) preview(e ports.Endpoint) {
 		return
 	}
 	ctx, done := context.WithTimeout(w.ctx, previewTimeout)
-	w.g.Go(func() error {
-		defer done()
-		if c, err := w.client.Preview(ctx, e.Network, e.ID); err == nil { // otherwise the container gets its name when it runs
-			w.Records.SetPreview(e.ID, c)
-		}
-		if _, known := w.Ports.Endpoint(e.ID); !known { // it was deleted meanwhile
-			w.Records.DeletePreview(e.ID)
-		}
-		return nil
-	})
-	if w.Contested() { // without the preview, Docker would resolve a copy's names for a moment
-		<-ctx.Done()
-		return
+	defer done()
+	if c, err := w.client.Preview(ctx, e.Network, e.ID); err == nil { // otherwise the container gets its name when it runs
+		w.Records.SetPreview(e.ID, c)
 	}
-	wait.Sleep(ctx, previewWait)
+	if _, known := w.Ports.Endpoint(e.ID); !known { // it was deleted meanwhile
+		w.Records.DeletePreview(e.ID)
+	}
 }
+
+// checkNamed returns an error if a label of the starting container with a name cannot be read. Docker names it since version 29.
+func (w wiring) checkNamed(ctx context.Context, name string) error {
+	if name == "" || !w.engine.Connected() {
+		return nil
+	}
+	ctx, done := context.WithTimeout(ctx, previewTimeout)
+	defer done()
+	c, _ := w.client.Named(ctx, name) // otherwise such a label allows nothing
+	return attach.CheckLabels(c)
+}
+
+// refuseLabels returns why the labels of an endpoint's preview must keep its container from starting. t is its namespace, and introduced the
+// result of attach.Ways.Introduce. It refuses nothing since Docker 29, which would forget the container's network.
+func (w wiring) refuseLabels(endpoint string, t runtime.Target, introduced error) error {
+	c := w.Records.Preview(endpoint)
+	if c == nil || w.major.Load() >= 29 {
+		return nil
+	}
+	err := attach.CheckLabels(*c)
+	switch out := c.Labels[runtime.LabelOut] != ""; {
+	case err != nil:
+	case out && t.ID.IsZero():
+		err = fmt.Errorf("the label %s needs Docker 28 or later, which shows weave the container before its first packet; "+
+			"upgrade Docker, or use an internal network", runtime.LabelOut)
+	case out || c.Labels[runtime.LabelFrom] != "":
+		err = introduced
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", textLabelled, err)
+	}
+	return nil
+}
+
+// textLabelled begins the errors of refuseLabels.
+const textLabelled = "weave cannot restrict the container as its labels ask"

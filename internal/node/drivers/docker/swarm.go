@@ -253,7 +253,7 @@ func (s *Swarm) Join(ctx context.Context, network, id, sandbox string) (plugin.J
 		return plugin.Joined{}, nil
 	}
 	defer queue.Wake(s.Joined)
-	return s.HandOver(ctx, id, sandbox, n.Segment, n.Options), nil
+	return s.HandOver(ctx, id, sandbox, n.Segment, n.Options)
 }
 
 var errAddresses = errors.New("a swarm's managers allocate the addresses of its networks: leave out --ipam-driver")

@@ -37,6 +37,8 @@ type Wiring interface {
 	// Intercept returns the files of queries.Open for an attachment's namespace, or with streams set those of queries.Listen. The interface
 	// need not exist.
 	Intercept(ctx context.Context, a runtime.Attachment, streams bool) ([]*os.File, error)
+	// Fence replaces the fence of an attachment's namespace. The interface need not exist.
+	Fence(ctx context.Context, a runtime.Attachment, f runtime.Fence) error
 
 	// Lease creates an interface with a free end for an engine, and returns the free end's name.
 	Lease(ctx context.Context, l runtime.Lease) (free string, err error)
@@ -191,6 +193,15 @@ func (ps *Ports) publish(was, now Port) {
 	if ps.changed(now.OwnerID()); was.ID != "" && was.OwnerID() != now.OwnerID() {
 		ps.changed(was.OwnerID())
 	}
+}
+
+// Fence replaces the fence of an attachment's namespace, which need not have a port yet. Calls may be concurrent.
+func (ps *Ports) Fence(ctx context.Context, a runtime.Attachment, f runtime.Fence) error {
+	_, w, err := Namespace{ps, a.Target}.wiring()
+	if err != nil {
+		w = ps.Default
+	}
+	return w.Fence(ctx, a, f)
 }
 
 // check validates an attachment.

@@ -117,6 +117,8 @@ func (w *wired) Reconcile(_ context.Context, wanted []runtime.Attachment) (lost 
 	return slices.DeleteFunc(slices.Clone(wanted), func(a runtime.Attachment) bool { return w.Lives(a.Target) }), nil
 }
 
+func (w *wired) Fence(context.Context, runtime.Attachment, runtime.Fence) error { return nil }
+
 func (w *wired) Intercept(_ context.Context, a runtime.Attachment, _ bool) ([]*os.File, error) {
 	w.k.opened = append(w.k.opened, a)
 	return nil, nil

@@ -39,6 +39,8 @@ type insideRequest struct {
 
 	Intercept, Streams bool // only intercept the namespace's queries, see netlink.InterceptInside
 
+	Fence *runtime.Fence // if set, only write this
+
 	Each      []insideRequest // if set, only serve these, which create no sockets
 	Namespace string          // of one of Each: the path of its network namespace
 }
@@ -151,7 +153,7 @@ func serveEach(list []insideRequest) (insideReply, []*os.File) {
 	return insideReply{Each: each}, slices.Concat(files...)
 }
 
-// serve configures an interface or intercepts queries in the network namespace at path.
+// serve configures an interface, intercepts queries or writes a fence in the network namespace at path.
 func serve(path string, req insideRequest) (warnings []string, files []*os.File, err error) {
 	space, err := os.Open(path)
 	if err != nil {
@@ -166,6 +168,9 @@ func serve(path string, req insideRequest) (warnings []string, files []*os.File,
 	if req.Intercept {
 		files, err = netlink.InterceptInside(path, req.Streams)
 		return nil, files, err
+	}
+	if req.Fence != nil {
+		return nil, nil, netlink.FenceInside(path, *req.Fence)
 	}
 	var device *tun.Device
 	if req.MakeTap {
@@ -232,6 +237,22 @@ func (t *containerTap) sockets(ctx context.Context, id runtime.Identity, kinds [
 
 // Intercept implements ports.Wiring. It needs a child process, which concurrent calls may share.
 func (h *Wiring) Intercept(ctx context.Context, a runtime.Attachment, streams bool) ([]*os.File, error) {
+	req := newRequest(a)
+	req.Intercept, req.Streams = true, streams
+	return h.callInside(ctx, req)
+}
+
+// Fence implements ports.Wiring.
+func (h *Wiring) Fence(ctx context.Context, a runtime.Attachment, f runtime.Fence) error {
+	req := newRequest(a)
+	req.Fence = &f
+	_, err := h.callInside(ctx, req)
+	return err
+}
+
+// callInside lets a child serve a request in a namespace that need not have an interface.
+func (h *Wiring) callInside(ctx context.Context, req insideRequest) ([]*os.File, error) {
+	a := req.Attachment
 	pid, err := pidOf(a.Target)
 	h.mu.Lock()
 	if tap := h.living(a.Target.ID); tap != nil {
@@ -243,8 +264,6 @@ func (h *Wiring) Intercept(ctx context.Context, a runtime.Attachment, streams bo
 	if err != nil {
 		return nil, err
 	}
-	req := newRequest(a)
-	req.Intercept, req.Streams = true, streams
 	_, files, err := h.children.call(ctx, pid, req)
 	return files, err
 }

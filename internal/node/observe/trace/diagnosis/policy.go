@@ -54,7 +54,14 @@ func (t *tracing) checkPolicy(host string, v *api.PolicyVerdict) {
 	if pod < 0 && len(v.Pods) > 0 {
 		t.add("policy", api.Computed, "Kubernetes on %s: %s", host, strings.Join(api.Texts(v.Pods), "; "))
 	}
+	if v.Label != "" && !v.ByLabel() {
+		t.add("policy", api.Computed, "a label allows it: %s", v.Label)
+	}
 	switch {
+	case v.ByLabel() && strings.HasSuffix(v.Label, "("+filter.LabelOut+")"):
+		denied(fmt.Sprintf("a label denies %s: %s", t.Service, v.Label), t.addToLabel(v.To.Address, filter.LabelOut, t.From))
+	case v.ByLabel():
+		denied(fmt.Sprintf("a label denies %s: %s", t.Service, v.Label), t.addToLabel(v.From.Word, filter.LabelFrom, t.To))
 	case pod >= 0:
 		denied(fmt.Sprintf("Kubernetes on %s: %s", host, v.Pods[pod]), "add a NetworkPolicy that allows it; see 'kubectl describe networkpolicy'")
 	case v.NoPolicy && len(v.Pods) > 0:
@@ -68,6 +75,8 @@ func (t *tracing) checkPolicy(host string, v *api.PolicyVerdict) {
 		t.add("policy", api.Computed, "%s only audits its policy, which would deny it by default", host)
 	case v.Audited:
 		t.add("policy", api.Computed, "%s only audits its policy, which would deny it by line %d: %s", host, v.Line, v.Rule)
+	case v.Outside && v.Rule == "":
+		t.add("policy", api.Computed, "no rule on %s denies that outside address", host)
 	case v.Allowed && v.Rule == "":
 		t.add("policy", api.Computed, "%s allows it by default", host)
 	case v.Allowed:
@@ -81,6 +90,11 @@ func (t *tracing) checkPolicy(host string, v *api.PolicyVerdict) {
 		denied(fmt.Sprintf("the policy on %s denies %s by line %d: %s", host, t.Service, v.Line, v.Rule),
 			fmt.Sprintf("change line %d or put %s before it, and run 'weave policy set':", v.Line, t.allow(v)))
 	}
+}
+
+// addToLabel returns the remedy for a denial by the label of an end.
+func (t *tracing) addToLabel(peer, label string, of End) string {
+	return fmt.Sprintf("add '%s %s' to the label %s of %s, and create that container again", peer, strings.Replace(t.Service.String(), "/", " ", 1), label, of.Name)
 }
 
 // allow records the lines that would allow the connection, unless another host's verdict has led to some. It returns the words for them.

@@ -1,0 +1,96 @@
+package firewall
+
+import (
+	"net/netip"
+
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+
+	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/netlink/netns"
+	"weave.example/weave/runtime/netlink/nft"
+)
+
+// fenceTable, in a container's namespace, holds its runtime.Fence:
+//
+//	table inet weave-fence {
+//		chain output {
+//			type filter hook output priority filter + 10;
+//			oifname "lo" accept
+//			ct direction reply accept
+//			ip daddr 10.32.0.0/12 accept
+//			...                                    DNS, neighbour discovery, and multicast on weave's interfaces
+//			jump labelled
+//			oifname "ethwe0" accept
+//			ip daddr 169.254.169.254 drop          the policy's rules
+//		}
+//		chain labelled {
+//			ip daddr 203.0.113.0/24 tcp dport 443 return
+//			drop
+//		}
+//	}
+//
+// The rules judge every packet of a client, so new ones cut the connections that they deny.
+var fenceTable = nft.Table{Family: nft.FamilyInet, Name: "weave-fence"}
+
+// onLink holds the destinations that no router forwards to, unless it is set up for multicast.
+var onLink = []netip.Prefix{
+	netip.MustParsePrefix("224.0.0.0/4"), netip.MustParsePrefix("255.255.255.255/32"), netip.MustParsePrefix("ff00::/8"), netip.MustParsePrefix("fe80::/10"),
+}
+
+// SetFence atomically replaces a namespace's fence.
+func SetFence(ns *netns.NS, f runtime.Fence) error {
+	if f.Open() {
+		return nft.Remove(ns, fenceTable)
+	}
+	b := fenceTable.Batch()
+	b.DropTable()
+	b.AddTable()
+	b.AddBaseChain("output", nft.Hook{Num: nft.Output, Priority: afterOwn})
+	b.AddChain("labelled")
+	pass := func(match ...nft.Expr) { b.Rule("output", nft.Seq(match...), nft.Accept()) }
+	by := func(link string) nft.Expr { return nft.MetaIs(unix.NFT_META_OIFNAME, nft.IfName(link)...) }
+	to := func(p netip.Prefix) nft.Expr { return nft.Seq(nft.IPOf(p.Addr()).Match(), nft.To(p)) }
+	pass(by("lo"))
+	pass(nft.Expr{&expr.Ct{Key: expr.CtKeyDIRECTION, Register: nft.R0}}, nft.Is(nft.R0, ctReply))
+	for _, p := range f.Inside {
+		pass(to(p))
+	}
+	pass(nft.Proto(unix.IPPROTO_UDP), nft.DestPort(portDNS))
+	pass(nft.Proto(unix.IPPROTO_TCP), nft.DestPort(portDNS))
+	for _, kind := range []byte{131, 132, 133, 135, 136, 143} { // a host's part of MLD and neighbour discovery (RFC 3810, RFC 4861)
+		pass(nft.IPv6.Match(), families[1].icmpIs(kind))
+	}
+	for _, link := range f.Links {
+		for _, p := range onLink {
+			pass(by(link), to(p))
+		}
+	}
+	b.Rule("output", nft.Jump("labelled"))
+	for _, link := range f.Links {
+		pass(by(link))
+	}
+	addFenceRules(b, "labelled", f.Label)
+	addFenceRules(b, "output", f.Policy)
+	return nft.Commit(ns, b)
+}
+
+// ctReply is IP_CT_DIR_REPLY (include/uapi/linux/netfilter/nf_conntrack_tuple_common.h).
+const ctReply = 1
+
+// addFenceRules appends rules to a chain. Those that allow return from it. It uses no sets of ranges, whose changes are not atomic.
+func addFenceRules(b *nft.Batch, chain string, rules []runtime.FenceRule) {
+	for _, r := range rules {
+		verdict := nft.Seq(nft.Count(), nft.Drop())
+		if r.Allow {
+			verdict = nft.Return()
+		}
+		for _, f := range families {
+			for _, service := range (variant{family: f}).services(&runtime.PolicyRule{Protos: r.Protos, Ports: r.Ports}, nil) {
+				for _, to := range f.within(f.Dest, f.intervals(r.To)) {
+					b.Rule(chain, f.Match(), to, service, verdict)
+				}
+			}
+		}
+	}
+}
