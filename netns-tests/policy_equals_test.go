@@ -1,6 +1,7 @@
 package netnstests
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -19,6 +20,47 @@ func TestPoliciesOfEqualsBesidePreviousRelease(t *testing.T) {
 	area.In(t, area.Releases)
 	t.Parallel()
 	policiesOfEquals(t, releaseBinary(t, previousRelease))
+}
+
+// An audit on a host that is cut off lifts no policy that it has missed, whether their histories are related or not.
+func TestAuditLiftsNoMissedPolicy(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	auditApart(t, "")
+}
+
+func TestAuditLiftsNoPolicyOfPreviousRelease(t *testing.T) {
+	area.In(t, area.Releases)
+	t.Parallel()
+	auditApart(t, releaseBinary(t, previousRelease))
+}
+
+func auditApart(t *testing.T, firstBin string) {
+	l := newLab(t, lab.Config{Hosts: 2})
+	one := l.Hosts[0]
+	two := l.Hosts[1]
+	one.Bin = firstBin
+	launch(t, one)
+	launch(t, two, one.IP)
+	apart := func(missed string, before ...[]string) {
+		waitMesh(t, one, two)
+		run(t, two, "stop")
+		good(t, one.Policy(missed))
+		run(t, one, "stop")
+		launch(t, two)
+		for _, command := range before {
+			good(t, two.Weave(command...))
+		}
+		good(t, two.Weave("policy", "set", "--audit", policyFile(t, trialPolicy)))
+		launch(t, one, two.IP)
+		allPrint(t, l.Hosts, onlyText(missed), "policy", "show")
+		prints(t, "was overruled", two.Weave, "status")
+		if regexp.MustCompile(`overruled="[^"]*\(host1\)`).MatchString(one.Log()) {
+			t.Errorf("host1 has lost its policy for a moment:\n%s", one.Log())
+		}
+	}
+	apart(productionPolicy, []string{"policy", "clear"})
+	apart("# second\n" + productionPolicy)
 }
 
 func policiesOfEquals(t *testing.T, firstBin string) {

@@ -16,6 +16,7 @@ type Config struct {
 	Name        peer.Name
 	Incarnation uint64 // as announced by the mesh
 	Rand        rand.Source
+	Audited     func(text string) bool // reports whether a text is an audit that enforces nothing; nil if none is
 }
 
 // Core is one peer's copy of the policy and of all endpoints.
@@ -57,7 +58,7 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		if len(in.Text) > MaxText {
 			panic(fmt.Sprintf("policy: a text of %d bytes", len(in.Text)))
 		}
-		c.doc = c.Next(now, in.Text)
+		c.doc = c.Next(now, in)
 		fx.Save, fx.Send = new(c.doc), []peer.SendMessage{c.doc.broadcast()}
 	case Recall:
 		c.recall(in)

@@ -27,7 +27,8 @@ type world struct {
 	owns  map[peer.Name][]Endpoint
 	mail  []letter
 	drop  func() bool
-	parts map[peer.Name]int // peers of different parts do not reach each other
+	parts map[peer.Name]int  // peers of different parts do not reach each other
+	plain map[peer.Name]bool // peers that order audits like any policy, as the protocol permits
 }
 
 type fataler interface {
@@ -57,7 +58,8 @@ func newWorld(t fataler, n int) *world {
 // start starts a peer with its saved state.
 func (w *world) start(n peer.Name) {
 	w.runs[n]++
-	w.cores[n] = New(Config{Name: n, Incarnation: w.runs[n], Rand: rand.NewPCG(uint64(n[5]), w.runs[n])})
+	audited := func(text string) bool { return !w.plain[n] && enforced(text) == "" }
+	w.cores[n] = New(Config{Name: n, Incarnation: w.runs[n], Rand: rand.NewPCG(uint64(n[5]), w.runs[n]), Audited: audited})
 	w.seen[n] = map[peer.Name]map[string]Endpoint{}
 	w.step(n, Recall{Document: w.saved[n]})
 	w.step(n, Own{Endpoints: w.owns[n]})

@@ -12,6 +12,9 @@
 // policy with a version above the clear's, so that all peers follow. A peer passes a clear on only
 // after it has seen the document that it replaces. A peer that joins a network instead drops its own document with Yield.
 //
+// An audit must not lift a policy that its author has missed. So its version is not its time, but the successor of the version before it,
+// and it loses to every command that the document before it loses to. An audit that enforces nothing also counts as a clear.
+//
 // Endpoints are entries in their origin's log (package gossip). The document is attached to the log's messages for peers that lack it. The
 // endpoints of an unreachable peer are kept while it is on the kernel path, and for two minutes in any case. They lose each address
 // that another endpoint gets meanwhile.

@@ -103,7 +103,10 @@ type Input interface{ input() }
 type Tick struct{}
 
 // Set replaces the network's policy. An empty text clears it.
-type Set struct{ Text string }
+type Set struct {
+	Text  string
+	Audit bool // Text enforces just what the present document does, so it takes that one's place in the order of commands
+}
 
 // Recall restores the saved document and the saved endpoints of other peers. These apply until their peers are heard from.
 type Recall struct {

@@ -18,9 +18,9 @@ const (
 	lastClockVersion = plainVersions / 2
 )
 
-// Next returns the document that Set would create, so that the caller can save it first.
-func (c *Core) Next(now time.Time, text string) Document {
-	d := Document{Version: c.nextVersion(now), Author: c.cfg.Name, Text: text, Time: now, Number: c.doc.Number + 1, Adopted: now}
+// Next returns the document that a Set would create, so that the caller can save it first.
+func (c *Core) Next(now time.Time, set Set) Document {
+	d := Document{Version: c.nextVersion(now), Author: c.cfg.Name, Text: set.Text, Time: now, Number: c.doc.Number + 1, Adopted: now}
 	d.Knew = slices.Clone(c.doc.Knew)
 	if d.Knew == nil && c.doc.Version > 0 { // its author may have known any document before it
 		d.Knew = []Known{{Version: c.doc.Version}}
@@ -31,7 +31,13 @@ func (c *Core) Next(now time.Time, text string) Document {
 	for _, o := range c.doc.Overruled {
 		d.Knew = append(d.Knew, Known{o.Author, o.Version})
 	}
-	d.Knew = condensed(append(d.Knew, Known{d.Author, d.Version}))
+	first := d.Version
+	if set.Audit { // it directly follows the present document, and counts as reissued if that was
+		d.Version = c.doc.Version + 1
+		first = c.doc.original().Version + 1
+		d.Knew = slices.DeleteFunc(d.Knew, func(k Known) bool { return k.Version >= first })
+	}
+	d.Knew = condensed(append(d.Knew, Known{d.Author, first}))
 	d.Before = c.doc.before(&d)
 	return d
 }
@@ -125,7 +131,7 @@ func (c *Core) weigh(d Document, fx *Effects) {
 	c.doc.Overruled = all[max(len(all)-maxOverruled, 0):]
 	fx.Save, fx.Overruled = new(c.doc), []Command{lost}
 	// The peers on the winning side may never have seen it. An unrelated clear is never passed on.
-	if lost.Author == c.cfg.Name && !c.doc.original().withstands(&d) {
+	if lost.Author == c.cfg.Name && !c.withstands(c.doc.original(), &d) {
 		fx.Send = append(fx.Send, d.broadcast())
 	}
 }

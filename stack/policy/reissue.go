@@ -28,13 +28,19 @@ func (d *Document) original() *Document {
 	return &first
 }
 
+// clears reports whether the order treats d as a clear, as it does an audit that enforces nothing. The protocol also lets a peer reissue
+// such an audit like a policy. It then counts as one, or three documents could withstand each other without end.
+func (c *Core) clears(d *Document) bool {
+	return d.Text == "" || c.cfg.Audited != nil && c.cfg.Audited(d.Text) && d.original().Version == d.Version
+}
+
 // withstands reports whether d must stay although a newer document exists. That is a clear from an unrelated network, or an older policy
 // that was reissued by a peer that had missed d. Reissues end, because a clear never withstands and a policy only an older command.
-func (d *Document) withstands(newer *Document) bool {
+func (c *Core) withstands(d, newer *Document) bool {
 	switch {
-	case d.Text == "" || !newer.newer(d):
+	case !newer.newer(d) || c.clears(d):
 		return false
-	case newer.Text == "":
+	case c.clears(newer):
 		return !d.related(newer)
 	}
 	return d.related(newer) && d.original().newer(newer.original())
@@ -51,10 +57,10 @@ func (d *Document) reissued(rival *Document) Document {
 // resolve weighs a received document. If the older of the two must stay, it is reissued first, so that the other is never in force.
 func (c *Core) resolve(d Document, fx *Effects) {
 	switch {
-	case c.doc.withstands(&d):
+	case c.withstands(&c.doc, &d):
 		c.weigh(c.doc.reissued(&d), fx)
 		fx.Send = append(fx.Send, c.doc.broadcast())
-	case d.withstands(&c.doc):
+	case c.withstands(&d, &c.doc):
 		d.Number = c.numberOf(d)
 		d = d.reissued(&c.doc)
 		fx.Send = append(fx.Send, d.broadcast())
@@ -63,9 +69,9 @@ func (c *Core) resolve(d Document, fx *Effects) {
 }
 
 // advertised returns the version that requests and digests name. A clear names none, so that the other peer sends its document.
-func (d *Document) advertised() uint64 {
-	if d.Text == "" {
+func (c *Core) advertised() uint64 {
+	if c.clears(&c.doc) {
 		return 0
 	}
-	return d.Version
+	return c.doc.Version
 }

@@ -79,11 +79,12 @@ func TestClearSparesUnrelatedPolicy(t *testing.T) {
 	})
 }
 
-// Any history of commands, clocks, partitions, losses and restarts ends with one document, and with silence.
+// Any history of commands, audits, clocks, partitions, losses and restarts ends with one document, and with silence.
 func TestHistoriesConverge(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newWorld(rt, 5)
 		w.now = time.Unix(1.8e9, 0)
+		w.makePlain(rt, 1, 2, 3, 4, 5)
 		for i := 1; i <= 5; i++ {
 			w.parts[peerName(i)] = i % 3
 		}
@@ -92,9 +93,9 @@ func TestHistoriesConverge(t *testing.T) {
 		for range rapid.IntRange(5, 40).Draw(rt, "steps") {
 			n := peerName(rapid.IntRange(1, 5).Draw(rt, "peer"))
 			w.now = w.now.Add(time.Duration(rapid.IntRange(0, 2).Draw(rt, "ticks")) * versionTick)
-			switch rapid.IntRange(0, 4).Draw(rt, "what") {
+			switch rapid.IntRange(0, 5).Draw(rt, "what") {
 			case 0, 1:
-				w.step(n, Set{Text: rapid.SampledFrom([]string{"", "a", "", "b", "c"}).Draw(rt, "text")})
+				w.step(n, Set{Text: rapid.SampledFrom([]string{"", "a", "", "b", "c", "#d"}).Draw(rt, "text")})
 			case 2:
 				w.shuffle(rt, func() {})
 			case 3:
@@ -103,6 +104,8 @@ func TestHistoriesConverge(t *testing.T) {
 			case 4:
 				w.start(n)
 				w.meet()
+			case 5:
+				w.audit(n, "draft")
 			}
 		}
 		clear(w.parts)

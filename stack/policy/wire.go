@@ -52,7 +52,7 @@ func (c *Core) receive(from peer.Name, data []byte, fx *Effects) (m *message, du
 	if m.Digest != nil {
 		m.Digest.Sum ^= c.doc.sum()
 	}
-	if c.doc.Text == "" && max(w.GetAsk().GetDocument(), w.GetDigest().GetDocument()) > 0 {
+	if max(w.GetAsk().GetDocument(), w.GetDigest().GetDocument()) > 0 && c.clears(&c.doc) {
 		return m, nil // a clear goes out only after merge has seen the policy that it replaces
 	}
 	theirs := Document{Version: w.GetAsk().GetDocument(), Text: c.doc.Text} // texts differ only if one peer set a version twice
@@ -77,7 +77,7 @@ func (c *Core) merge(from peer.Name, w *WireDocument, fx *Effects) error {
 		d.Knew = append(d.Knew, Known{peer.Name(k.Author), k.Version})
 	}
 	c.resolve(d, fx)
-	if c.doc.Text == "" && c.doc.newer(&d) {
+	if c.doc.newer(&d) && c.clears(&c.doc) {
 		answer := c.doc.broadcast()
 		answer.To = from
 		fx.Send = append(fx.Send, answer)
@@ -95,10 +95,10 @@ func (c *Core) wire(m message) *WireMessage {
 		}
 	}
 	if a := m.Ask; a != nil {
-		w.Ask = &WireAsk{Incarnation: a.Incarnation, Since: a.Since, Listing: a.Listing, Document: c.doc.advertised(), Author: c.doc.Author[:]}
+		w.Ask = &WireAsk{Incarnation: a.Incarnation, Since: a.Since, Listing: a.Listing, Document: c.advertised(), Author: c.doc.Author[:]}
 	}
 	if d := m.Digest; d != nil {
-		w.Digest = &WireDigest{Sum: d.Sum ^ c.doc.sum(), Document: c.doc.advertised(), Answer: d.Answer}
+		w.Digest = &WireDigest{Sum: d.Sum ^ c.doc.sum(), Document: c.advertised(), Answer: d.Answer}
 		for _, h := range d.Held {
 			w.Digest.Held = append(w.Digest.Held, &WireHeld{Origin: h.Origin[:], Incarnation: h.Incarnation, Version: h.Version})
 		}

@@ -16,7 +16,13 @@ func (l *Enforcer) audit(source string) (policy.Set, error) {
 		return policy.Set{}, api.Invalid(fmt.Sprintf("the policy is %d bytes too large for an audit, in which an enforced policy counts too; "+
 			"remove comments, or check it with --dry-run", excess))
 	}
-	return policy.Set{Text: text}, nil
+	return policy.Set{Text: text, Audit: true}, nil
+}
+
+// audited implements policy.Config.Audited.
+func audited(text string) bool {
+	_, audit := filter.Source(text)
+	return audit
 }
 
 // draftPolicy implements api.GetDraftPolicy.

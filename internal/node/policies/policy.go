@@ -213,7 +213,7 @@ func (l *Enforcer) step(now time.Time, in any) (fx effects) {
 		in, r.err = l.audit(audit.source)
 	}
 	if set, ok := in.(policy.Set); ok && r.err == nil { // saved first: if that fails, nothing changes and no peer is notified
-		r.err = l.Store.Update([]store.Save{savePolicy(l.core.Next(now, set.Text))})
+		r.err = l.Store.Update([]store.Save{savePolicy(l.core.Next(now, set))})
 	}
 	if yield, ok := in.(policy.Yield); ok {
 		r.err = l.saveYield(now, yield.Document)
@@ -362,7 +362,7 @@ func openEnforcer(host Config, log *slog.Logger) *Enforcer {
 	self := host.Mesh.View.Load().Self
 	l := &Enforcer{
 		Config: host, log: log,
-		core:      policy.New(policy.Config{Name: host.Name, Incarnation: self.Incarnation, Rand: cluster.NewRand()}),
+		core:      policy.New(policy.Config{Name: host.Name, Incarnation: self.Incarnation, Rand: cluster.NewRand(), Audited: audited}),
 		outdated:  make(chan struct{}, 1),
 		uncovered: map[string][]netip.Addr{},
 		dirty:     map[peer.Name]bool{},
