@@ -268,6 +268,43 @@ func TestSuggestionForServices(t *testing.T) {
 	traffic()
 }
 
+// The labels for a project allow what its services accepted, on any host.
+func TestSuggestedLabels(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	h := mesh(t, lab.Config{Hosts: 2}).Hosts
+	start := func(host *lab.Host, project, service string) (*lab.Container, string) {
+		c, err := host.NewContainer()
+		must(t, err)
+		labels := map[string]string{"com.docker.compose.project": project, "com.docker.compose.service": service}
+		name := project + "-" + service + "-1"
+		joins(t, host, map[string]any{"Container": c.Name, "Interface": "eth0", "Namespace": c.Path(), "Name": name, "Labels": labels, "Wait": settle})
+		succeeds(t, h[0].Weave, "policy", "test", name, name)
+		return c, strings.TrimSpace(run(t, host, "dns-lookup", name))
+	}
+	web, _ := start(h[0], "shop", "web")
+	_, db := start(h[1], "shop", "db")
+	proxy, _ := start(h[1], "edge", "proxy")
+	bad(t, h[0].Weave("policy", "suggest", "--labels", "blog"), "(running: edge, shop)")
+	bad(t, h[0].Weave("policy", "suggest", "--labels", "shop", "--label", "app"), "leave out --label")
+	r := during(h[0].Weave, func() {
+		pings(t, web, db, settle)
+		pings(t, proxy, db, settle)
+	}, "policy", "suggest", "--for", "2s", "--labels", "shop")
+	const want = `
+services:
+  db:
+    labels:
+      weave.allow-from: edge/proxy,web icmp
+  web:
+    labels:
+      weave.allow-from: none
+`
+	if !strings.HasSuffix(r.Stdout, want) || r.Stderr != "" {
+		t.Errorf("want %s: %v", want, r)
+	}
+}
+
 // A host of the previous release enforces the policy beside a draft, and no audited one.
 func TestAuditBesideEarlierRelease(t *testing.T) {
 	area.In(t, area.Releases)

@@ -54,7 +54,7 @@ var examples = map[string][]string{
 	"dial":             {"weave dial db 5432"},
 	"nc":               {"echo PING | weave nc redis 6379"},
 	"policy set":       {"weave policy set --dry-run shop.policy", "weave policy set --audit shop.policy"},
-	"policy suggest":   {"weave policy suggest --for 10m > shop.policy"},
+	"policy suggest":   {"weave policy suggest --for 10m > shop.policy", "weave policy suggest --for 10m --labels shop > policy.yaml"},
 	"policy show":      {"weave policy show > shop.policy"},
 	"policy clear":     {"weave policy clear"},
 	"policy undo":      {"weave policy undo"},

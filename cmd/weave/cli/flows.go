@@ -41,8 +41,9 @@ func (inv *invocation) suggestCommand() *cli.Command {
 		Flags: []cli.Flag{
 			timeOption(cli.DurationFlag{Name: "for", Usage: "watch for this `time`; Ctrl-C ends it sooner", Value: time.Minute, DefaultText: "1m"}),
 			&cli.StringFlag{Name: "label", Usage: "group containers by the label with this `key`, if they have it"},
+			&cli.StringFlag{Name: "labels", Usage: "print a Compose override file with a label weave.allow-from for each service of this `project`"},
 		},
-		Description: "In a Kubernetes cluster it prints NetworkPolicy objects, unless --label is given.",
+		Description: "In a Kubernetes cluster it prints NetworkPolicy objects, unless --label or --labels is given.",
 	}
 }
 
@@ -202,7 +203,12 @@ func (inv *invocation) suggestPolicy(c *cli.Context) (err error) {
 		return err
 	}
 	var cluster *api.Cluster
-	if q.Label == "" {
+	project := c.String("labels")
+	if c.IsSet("labels") {
+		if err := inv.checkProject(c, project); err != nil {
+			return err
+		}
+	} else if q.Label == "" {
 		if cluster, err = client.Get(c.Context, inv.Client(), api.GetCluster); err != nil { // rather now than after the watch
 			return err
 		}
@@ -231,7 +237,12 @@ func (inv *invocation) suggestPolicy(c *cli.Context) (err error) {
 	}
 	var text string
 	var warnings []string
-	if cluster == nil {
+	if project != "" {
+		comments[0] += " Read it, and then run 'docker compose -f compose.yaml -f FILE up -d'."
+		if text, warnings, err = suggest.Labels(project, list, known, comments); err != nil {
+			return err
+		}
+	} else if cluster == nil {
 		comments[0] += " Try it with 'weave policy set --audit FILE'."
 		text, warnings = suggest.Policy(list, known, comments)
 	} else {
@@ -248,6 +259,18 @@ func (inv *invocation) suggestPolicy(c *cli.Context) (err error) {
 		return fmt.Errorf("no workload had traffic for a NetworkPolicy in %v; use your applications while weave watches, or give a longer --for", took)
 	}
 	return inv.Print(text, nil)
+}
+
+// checkProject returns an error if --labels can suggest nothing for a project, however long it watches.
+func (inv *invocation) checkProject(c *cli.Context, project string) error {
+	if c.IsSet("label") {
+		return misused(c.Command, "--labels groups containers by their Compose service; leave out --label")
+	}
+	known, err := client.Call(c.Context, inv.Client(), api.ListKnownEnds, api.KnownEndsRequest{})
+	if err == nil {
+		_, err = suggest.Services(project, known)
+	}
+	return err
 }
 
 // gatherEnds collects the ends that the daemon knows until finish is called. That reports whether the daemon has ever answered.

@@ -7,7 +7,7 @@
 // Rules are joined only if they differ in just their sources, their destinations or their protocols. The only ports that they allow unseen
 // are those of the transfers of FTP and TFTP.
 //
-// For a Kubernetes cluster it writes NetworkPolicy objects instead, one for each workload.
+// For a Kubernetes cluster it writes NetworkPolicy objects instead, one for each workload. For a Compose project it can write labels.
 //
 // Its functions are pure.
 package suggest
