@@ -17,6 +17,9 @@ const LabelFrom, LabelOut = "weave.allow-from", "weave.allow-out"
 
 var ownLabels = []string{LabelAttach, LabelAddresses, LabelHostname, LabelMAC, LabelMTU, LabelDNS, LabelSingle, LabelAllow, LabelFrom, LabelOut}
 
+// Restricted reports whether a container has LabelFrom or LabelOut.
+func Restricted(labels map[string]string) bool { return labels[LabelFrom]+labels[LabelOut] != "" }
+
 // KeepsResolvers reports whether the labels of a container forbid changing its name servers.
 func KeepsResolvers(labels map[string]string) bool {
 	on, ok := spelling.Switch(labels[LabelDNS])
@@ -47,6 +50,9 @@ func IgnoredSettings(c Container, all bool) (why []string) {
 		if _, ok := spelling.Switch(text); !ok {
 			ignored("label %s=%q: it is true or false", LabelDNS, text)
 		}
+	}
+	if c.OnHost() && Restricted(c.Labels) {
+		ignored("labels %s and %s: the container uses the host's network", LabelFrom, LabelOut)
 	}
 	if text := c.Labels[LabelSingle]; text != "" {
 		if _, ok := spelling.Switch(text); !ok {

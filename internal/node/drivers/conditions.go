@@ -176,6 +176,12 @@ func (w *Watcher) Describe(_ context.Context, d *api.Description) {
 			texts = append(texts, p.text)
 		}
 	}
+	for _, r := range w.Residents.All() {
+		if runtime.Restricted(r.Labels) && !r.Down && len(w.Ports.Around(r.Namespace)) == 0 && w.Ports.StillRunning(r.Namespace) {
+			texts = append(texts, fmt.Sprintf("the container %s is in none of weave's networks, so its label %s or %s restricts nothing; "+
+				"put it in one, or remove the label", r.Name, runtime.LabelFrom, runtime.LabelOut))
+		}
+	}
 	slices.Sort(texts)
 	d.AddProblems(api.ProblemInterface, texts...)
 	w.Engines.Describe(d, w.Records.OfEngine)

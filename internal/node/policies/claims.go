@@ -3,6 +3,7 @@ package policies
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/addresses/members"
@@ -47,9 +48,24 @@ func (l *Enforcer) ownClaims() map[filter.Claim]bool {
 	return own
 }
 
-// dropClaims removes the rules of the containers that have gone. They match nothing, so that is not urgent.
+// claimsDelay is how long the rules of a removed container may stay. They match nothing, and its successor often has the same.
+const claimsDelay = 3 * time.Second
+
+// dropClaimsLater schedules dropClaims. It is due at once if the kernel refuses the rules, because that closes the bridge.
+func (l *Enforcer) dropClaimsLater() {
+	switch {
+	case len(l.claims.inForce) == 0:
+	case l.fault != "":
+		l.due.claims = time.Now()
+	case l.due.claims.IsZero():
+		l.due.claims = time.Now().Add(claimsDelay)
+	}
+}
+
+// dropClaims removes the rules of the containers that have gone.
 func (l *Enforcer) dropClaims() {
-	if len(l.claims.inForce) > 0 && !maps.Equal(l.claims.inForce, l.ownClaims()) {
+	l.due.claims = time.Time{}
+	if !maps.Equal(l.claims.inForce, l.ownClaims()) {
 		l.applyDocument()
 	}
 }

@@ -55,7 +55,7 @@ func (l *Enforcer) checkInForce(e policy.Endpoint) error {
 		r = l.refusalFor(e)
 	}
 	if r.Err != nil && !r.Allowed {
-		return fmt.Errorf("%w: %v", api.ErrUnenforced, KernelLapse(r, clearAdvice))
+		return fmt.Errorf("%w: %v", api.ErrUnenforced, KernelLapse(r, l.removalAdvice()))
 	}
 	if len(l.uncovered[e.ID]) > 0 {
 		return fmt.Errorf("%w: %v", api.ErrUnenforced, l.uncoveredLapse(e.ID))

@@ -12,6 +12,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/runtime"
+	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/policy"
 )
 
@@ -38,10 +39,15 @@ func KernelLapse(r runtime.PolicyRefusal, remove string) api.PolicyLapse {
 	return out
 }
 
-const (
-	clearAdvice = "run 'weave policy clear'"
-	relaunch    = "'weave stop; weave launch --resume --allow-unenforced-policy%s'"
-)
+const relaunch = "'weave stop; weave launch --resume --allow-unenforced-policy%s'"
+
+// removalAdvice says how to remove the rules that this host enforces.
+func (l *Enforcer) removalAdvice() string {
+	if l.parsed == nil {
+		return "remove the containers with the label " + filter.LabelFrom
+	}
+	return "run 'weave policy clear'"
+}
 
 // refusals returns the segments in which the kernel lacks the policy. It is safe for concurrent use.
 func (l *Enforcer) refusals() map[uint16]runtime.PolicyRefusal {
@@ -92,7 +98,7 @@ func (l *Enforcer) uncoveredLapse(id string) api.PolicyLapse {
 func (l *Enforcer) trouble() string {
 	switch r := l.refusal(); {
 	case r.Err != nil:
-		return KernelLapse(r, clearAdvice).String()
+		return KernelLapse(r, l.removalAdvice()).String()
 	case l.unread != nil:
 		return l.unread.String()
 	case l.denies() && len(l.uncovered) > 0:
@@ -114,7 +120,7 @@ func (l *Enforcer) lapseBetween(ends ...end) *api.PolicyLapse {
 			segment = e.link.Segment
 		}
 		if r, refused := l.refusals()[segment]; refused {
-			return new(KernelLapse(r, clearAdvice))
+			return new(KernelLapse(r, l.removalAdvice()))
 		}
 		for id, addrs := range l.uncovered {
 			if l.denies() && slices.Contains(addrs, e.addr) {

@@ -116,7 +116,7 @@ type Endpoints interface {
 func (l *Enforcer) remote(k members.Key) bool { return k.Origin != l.Name && !k.Origin.IsZero() }
 
 // policyTimes holds the deadlines of periodic work. A zero time means that nothing is due.
-type policyTimes struct{ save, retry, count, fence time.Time }
+type policyTimes struct{ save, retry, count, claims, fence time.Time }
 
 // policyUser is the state for enforcement in the data plane.
 type policyUser struct {
@@ -195,7 +195,7 @@ func (l *Enforcer) deadline() time.Time {
 		return time.Now()
 	}
 	var first time.Time
-	for _, t := range []time.Time{l.core.Deadline(), l.due.save, l.due.retry, l.due.count, l.due.fence} {
+	for _, t := range []time.Time{l.core.Deadline(), l.due.save, l.due.retry, l.due.count, l.due.claims, l.due.fence} {
 		if !t.IsZero() && (first.IsZero() || t.Before(first)) {
 			first = t
 		}
@@ -263,11 +263,13 @@ func (l *Enforcer) runDue(now time.Time) {
 	if !l.due.retry.IsZero() && now.After(l.due.retry) && l.writing.done == nil {
 		l.retry()
 	}
+	if !l.due.claims.IsZero() && now.After(l.due.claims) {
+		l.dropClaims()
+	}
 	if !l.due.fence.IsZero() && now.After(l.due.fence) {
 		l.retryFences()
 	}
 	if l.doc != nil && now.After(l.due.count) {
-		l.dropClaims()
 		l.Show()
 	}
 }
@@ -419,6 +421,7 @@ func (l *Enforcer) poll() []any {
 		l.gone, all = gone, append(all, policy.Gone{Peers: gone})
 	}
 	if owners := l.touched.take(); len(owners) > 0 {
+		l.dropClaimsLater()
 		l.applyStopped(owners)
 		all = append(all, l.ownChanges(owners))
 	}

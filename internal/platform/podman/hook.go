@@ -22,6 +22,7 @@ import (
 	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/internal/view/console"
+	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/sandbox"
 	"weave.example/weave/stack/filter"
 )
@@ -110,6 +111,9 @@ func (r *hookRunner) hookStart(ctx context.Context, h *hookContainer) (api.HookR
 		return r.announce(ctx, h)
 	}
 	all := h.request.All
+	if runtime.Restricted(h.request.Labels) { // it must not start without its rules
+		wanted, all = true, false
+	}
 	reply, why, err := r.attach(ctx, h.request, wanted && !all)
 	if err != nil && (!wanted || all) { // it starts all the same
 		r.leaveNote(h)

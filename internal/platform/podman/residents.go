@@ -14,8 +14,8 @@ import (
 	"weave.example/weave/runtime/netlink"
 )
 
-var errUnannounced = errors.New("the container would share the addresses of one under a policy, but weave is not running or does not answer: " +
-	"start it with 'weave launch --resume'")
+var errUnannounced = errors.New("the container has a label that restricts it, or would share the addresses of one under a policy, but weave " +
+	"is not running or does not answer: start it with 'weave launch --resume'")
 
 // announce tells the daemon of a container that asks for no interface, because its namespace may have one, now or later. The reply has the
 // name settings of that namespace. announce fails if the container must not start.
@@ -25,7 +25,7 @@ func (r *hookRunner) announce(ctx context.Context, h *hookContainer) (reply api.
 		limit = busyTimeout
 	}
 	self, known := residentOf(h)
-	policed := known && r.policed(self.Namespace)
+	policed := known && (runtime.Restricted(self.Labels) || r.policed(self.Namespace))
 	if policed {
 		r.Dirs.AwaitStart(ctx)
 	}

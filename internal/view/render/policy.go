@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/runtime"
 )
 
 const (
@@ -139,7 +140,11 @@ func ownPolicy(s api.PolicyStatus) string {
 	}
 	rules.add("LINE", "RULE", "PACKETS", "BYTES")
 	for _, r := range s.Rules {
-		rules.add(r.Line, r.Text, r.Packets, r.Bytes)
+		line := any(r.Line)
+		if strings.HasSuffix(r.Text, "("+runtime.LabelFrom+")") {
+			line = "-"
+		}
+		rules.add(line, r.Text, r.Packets, r.Bytes)
 	}
 	for _, c := range s.Other {
 		if c.Text == "default" {

@@ -142,6 +142,12 @@ func TestPage(t *testing.T) {
 		h.Policy.Other = append(h.Policy.Other, api.PolicyCount{Text: "tagged", Packets: 1}, api.PolicyCount{Text: "untracked"})
 		f.send(h)
 		b.Shows("#rules tr:last-child td:is(.name, .note)", "tagged", "frames with a VLAN tag, which no policy allows")
+
+		const label = "deny * -> shop/db (weave.allow-from)"
+		h = inventHost(1, 3)
+		h.Policy.Rules = append(h.Policy.Rules, api.PolicyRule{Text: label})
+		f.send(h)
+		b.Shows("#rules td.name", label, dbRule, "default deny", "tagged")
 	})
 
 	subtest("a blocked link is one problem", "#/", func(_ *testing.T, b *browser.Tab) {

@@ -49,12 +49,12 @@ func (w wiring) refuseLabels(endpoint string, t runtime.Target, introduced error
 		return nil
 	}
 	err := attach.CheckLabels(*c)
-	switch out := c.Labels[runtime.LabelOut] != ""; {
+	switch {
 	case err != nil:
-	case out && t.ID.IsZero():
+	case c.Labels[runtime.LabelOut] != "" && t.ID.IsZero():
 		err = fmt.Errorf("the label %s needs Docker 28 or later, which shows weave the container before its first packet; "+
 			"upgrade Docker, or use an internal network", runtime.LabelOut)
-	case out || c.Labels[runtime.LabelFrom] != "":
+	case runtime.Restricted(c.Labels):
 		err = introduced
 	}
 	if err != nil {

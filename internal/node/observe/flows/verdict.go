@@ -33,6 +33,8 @@ func newJudge(doc *filter.Document, owners map[members.Place]*filter.Endpoint) j
 		r := ruling{verdict: api.FlowDenied, rule: "default " + doc.Default.String()}
 		if v.Rule >= 0 {
 			r.rule, r.line = doc.RuleText(v.Rule), doc.Rules[v.Rule].Line
+		} else if v.Claim >= 0 && v.Action == filter.Allow {
+			r.rule = doc.RuleText(v.Claim)
 		}
 		if v.Action == filter.Allow {
 			r.verdict = api.FlowAllowed

@@ -6,6 +6,8 @@ import { linkRow, pairs } from './links.js';
 const defaultNetwork = 'weave';
 const noRate = { Sent: 0, Received: 0 };
 export const keyOf = (...parts) => JSON.stringify(parts);
+// isLabel reports whether a rule comes from a container's label.
+export const isLabel = rule => rule.endsWith('(weave.allow-from)');
 export const sum = (rows, value) => rows.reduce((total, row) => total + value(row), 0);
 export const traffic = row => row.Rate.Sent + row.Rate.Received;
 const totalRate = rows => ({ Sent: sum(rows, row => row.Rate.Sent), Received: sum(rows, row => row.Rate.Received) });
@@ -150,18 +152,19 @@ export class Model {
 
   // policy is the newest policy that a host reports, or undefined.
   get policy() {
-    const newest = this.hosts.reduce((best, { Policy }) => (Policy && (!best || Policy.Version > best.Version) ? Policy : best), undefined);
+    const newest = this.hosts.reduce((best, { Policy }) => (Policy && !Policy.OnlyLabels && (!best || Policy.Version > best.Version) ? Policy : best), undefined);
     return newest?.Default ? newest : undefined;
   }
 
-  // rules are those of the policy, then its other counters. Hosts count by a rule's text, so counts of different versions add up.
+  // rules are those of all hosts' labels and of the policy, then its other counters. Hosts count by a rule's text, so counts of different versions add up.
   get rules() {
     return this.#list('rules', () => {
       const counters = p => [...p?.Rules ?? [], ...p?.Other ?? []];
       const perHost = host => [...new Map(counters(host.Policy).map(c => [c.Text, { ...c, host, key: host.Name }])).values()];
       const byText = group(this.hosts.flatMap(perHost), c => c.Text);
       const policy = this.policy;
-      return counters(policy).map(({ Text, Line }, order) => {
+      const labels = [...byText.keys()].filter(isLabel).sort().map(Text => ({ Text }));
+      return [...labels, ...counters(policy).filter(c => !isLabel(c.Text))].map(({ Text, Line }, order) => {
         const counts = byText.get(Text);
         return {
           Text, Line, order, counts, key: keyOf(Line, Text), label: Text === 'default' ? `default ${policy.Default}` : Text,

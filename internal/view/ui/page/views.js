@@ -3,7 +3,7 @@
 import * as kinds from './columns.js';
 import { h } from './dom.js';
 import { WARN, count, number, rate, time } from './format.js';
-import { sum } from './model.js';
+import { isLabel, sum } from './model.js';
 import { href } from './route.js';
 import { table } from './table.js';
 
@@ -59,7 +59,8 @@ export const auditNotice = policy => (policy?.Audit || policy?.Draft) && h('p', 
 // decision names the rule that has decided a connection. That rule may have been replaced since, or belong to Kubernetes.
 function decision(rules, label) {
   const rule = rules.find(r => r.label === label);
-  const place = !rule ? 'a rule that is not in the present policy' : rule.Line ? `line ${rule.Line}` : 'the default, because no rule matches';
+  const inPolicy = !rule ? 'a rule that is not in the present policy' : rule.Line ? `line ${rule.Line}` : 'the default, because no rule matches';
+  const place = isLabel(label) ? 'a label of the container' : inPolicy;
   return h('p', { class: 'notice decision' }, `Decided by ${place}: `, h('strong', null, label));
 }
 

@@ -55,16 +55,16 @@ func (t *tracing) checkPolicy(host string, v *api.PolicyVerdict) {
 		t.add("policy", api.Computed, "Kubernetes on %s: %s", host, strings.Join(api.Texts(v.Pods), "; "))
 	}
 	if v.Label != "" && !v.ByLabel() {
-		t.add("policy", api.Computed, "a label allows it: %s", v.Label)
+		t.add("policy", api.Computed, "%s allows it by a label: %s", host, v.Label)
 	}
 	switch {
 	case v.ByLabel() && strings.HasSuffix(v.Label, "("+filter.LabelOut+")"):
-		denied(fmt.Sprintf("a label denies %s: %s", t.Service, v.Label), t.addToLabel(v.To.Address, filter.LabelOut, t.From))
+		denied(fmt.Sprintf("%s denies %s by %s", host, t.Service, v.Cause()), t.addToLabel(v.To.Address, filter.LabelOut, t.From))
 	case v.ByLabel():
-		denied(fmt.Sprintf("a label denies %s: %s", t.Service, v.Label), t.addToLabel(v.From.Word, filter.LabelFrom, t.To))
+		denied(fmt.Sprintf("%s denies %s by %s", host, t.Service, v.Cause()), t.addToLabel(v.From.Word, filter.LabelFrom, t.To))
 	case pod >= 0:
 		denied(fmt.Sprintf("Kubernetes on %s: %s", host, v.Pods[pod]), "add a NetworkPolicy that allows it; see 'kubectl describe networkpolicy'")
-	case v.NoPolicy && len(v.Pods) > 0:
+	case v.NoPolicy && (len(v.Pods) > 0 || v.Label != ""):
 	case v.NoPolicy:
 		t.add("policy", api.Computed, "%s has no policy", host)
 	case v.Apart:

@@ -68,6 +68,9 @@ func (t *tracing) verdict() api.TraceVerdict {
 		if t.From.HostDown { // the other findings rest on a guess at the source's address
 			stops = func(f finding) bool { return f.cause == api.CauseHostUnreachable }
 		}
+		if v := t.From.policy(); v != nil && v.Outside && !v.Allowed { // that says more than that the address is outside
+			stops = func(f finding) bool { return f.cause == api.CausePolicy }
+		}
 		if len(t.findings) > 0 {
 			f = t.findings[max(0, slices.IndexFunc(t.findings, stops))]
 		}
