@@ -5,15 +5,16 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"weave.example/weave/peer"
 )
 
 // A doubt keeps a project's single names from leading anywhere after a start, because they may have been moved meanwhile. It ends when
-// its hosts have listed their statements or are gone, or with a new move in the project.
+// its hosts have listed their statements or are gone, or when the user confirms the project. A name that is moved after the start is exempt.
 type doubt struct {
-	hosts []peer.Name // they have claims of the project
-	moved int64       // the project's latest Move.At at the start
+	hosts map[peer.Name]string // those that are still awaited, with their nicknames; immutable
+	since int64                // the start, as a Move.At; not before any move of the project that was known then
 }
 
 // projects returns the claims of all hosts by their project, without copies.
@@ -40,17 +41,16 @@ func latestMove(claims []Hosted) (at int64) {
 
 // Await begins a doubt for each project that has claims on several hosts. It waits for those of them that may have news, except the
 // earlier holders that have yet to learn of a move. Await must be called between Restore and the first Step.
-func (c *Core) Await(mayHaveNews func(peer.Name) bool) {
+func (c *Core) Await(now time.Time, mayHaveNews func(peer.Name) bool) {
 	for project, claims := range c.projects() {
-		var hosts []peer.Name
+		d := doubt{hosts: map[peer.Name]string{}, since: max(now.UnixMilli(), latestMove(claims))}
 		for _, h := range claims {
-			hosts = append(hosts, h.Host)
+			d.hosts[h.Host] = cmp.Or(c.all[h.Host].Nickname, h.Host.String())
 		}
-		hosts = slices.Compact(hosts)
-		if len(hosts) > 1 {
+		if len(d.hosts) > 1 {
 			behind := outdated(claims)
-			hosts = slices.DeleteFunc(hosts, func(n peer.Name) bool { return n == c.cfg.Name || behind[n] || !mayHaveNews(n) })
-			c.doubts[project] = doubt{hosts, latestMove(claims)}
+			maps.DeleteFunc(d.hosts, func(n peer.Name, _ string) bool { return n == c.cfg.Name || behind[n] || !mayHaveNews(n) })
+			c.doubts[project] = d
 		}
 	}
 }
@@ -79,43 +79,42 @@ func (c *Core) resolve() {
 	}
 	projects := c.projects()
 	for project, d := range c.doubts {
-		d.hosts = slices.DeleteFunc(slices.Clone(d.hosts), func(n peer.Name) bool { return c.log.Listed(n) || c.all[n] == nil })
+		d.hosts = maps.Clone(d.hosts)
+		maps.DeleteFunc(d.hosts, func(n peer.Name, _ string) bool { return c.log.Listed(n) || c.all[n] == nil })
 		c.doubts[project] = d
-		if len(d.hosts) == 0 || latestMove(projects[project]) > d.moved {
+		if len(d.hosts) == 0 || slices.ContainsFunc(projects[project], d.confirmedBy) {
 			delete(c.doubts, project)
 		}
 	}
 }
 
-// awaited returns the hosts of the doubts, by project, each with its nickname.
-func (c *Core) awaited() map[string]map[peer.Name]string {
-	all := map[string]map[peer.Name]string{}
-	for project, d := range c.doubts {
-		all[project] = map[peer.Name]string{}
-		for _, n := range d.hosts {
-			all[project][n] = cmp.Or(c.all[n].Nickname, n.String())
-		}
-	}
-	return all
+// confirmedBy reports whether a container's own name was moved to it after the start. By that the user says that there was no failover.
+func (d doubt) confirmedBy(h Hosted) bool {
+	m := h.Moves[strings.ToLower(h.Name)]
+	return m.At > d.since && !m.Lost
 }
 
 // Awaited returns the hosts that single names wait for. They may have news for the next run too.
 func (v *View) Awaited() (hosts []peer.Name) {
-	for _, some := range v.awaited {
-		hosts = slices.AppendSeq(hosts, maps.Keys(some))
+	for _, d := range v.doubts {
+		hosts = slices.AppendSeq(hosts, maps.Keys(d.hosts))
 	}
 	return hosts
 }
 
-// unheard returns the nicknames of the hosts that a project's single names wait for, or "".
-func (v *View) unheard(project string) string {
-	return strings.Join(slices.Sorted(maps.Values(v.awaited[project])), " and ")
+// unheard returns the nicknames of the hosts that a single name with this latest move waits for, or "".
+func (v *View) unheard(m Move) string {
+	d := v.doubts[m.Project]
+	if m.At > d.since {
+		return ""
+	}
+	return strings.Join(slices.Sorted(maps.Values(d.hosts)), " and ")
 }
 
 // Doubts describes the projects that run, but whose single names wait for other hosts. The remedy moves a container's own name to it, which
 // overrides no failover.
 func (v *View) Doubts() (texts []string) {
-	for project := range v.awaited {
+	for project := range v.doubts {
 		var running []Hosted
 		for _, list := range v.named {
 			for _, s := range list {
@@ -129,9 +128,9 @@ func (v *View) Doubts() (texts []string) {
 		}
 		h := slices.MinFunc(running, func(a, b Hosted) int { return strings.Compare(a.Name, b.Name) })
 		texts = append(texts, messagef("the single names of %s lead nowhere until this host has heard from %s, where a failover may have moved them. "+
-			"If you know that there was no failover, any move in the project ends the wait; "+
-			"this one, on %s, changes nothing else: weave dns-add %s -h %[4]s --move",
-			cmp.Or(project, "containers without a project"), v.unheard(project), h.Nickname, h.Name))
+			"If you know that there was no failover, this command on %s ends the wait and changes nothing else: "+
+			"weave dns-add %s -h %[4]s --move",
+			cmp.Or(project, "containers without a project"), v.unheard(Move{Project: project}), h.Nickname, h.Name))
 	}
 	return union(texts, nil)
 }

@@ -57,11 +57,46 @@ func TestDoubt(t *testing.T) {
 				}
 			}
 			waits := c.want != ""
-			if text := strings.Join(v.Doubts(), "\n"); strings.Contains(text, "on host0, changes nothing else: weave dns-add shop-db-1 -h shop-db-1 --move") != waits {
+			if text := strings.Join(v.Doubts(), "\n"); strings.Contains(text, "on host0 ends the wait and changes nothing else: weave dns-add shop-db-1 -h shop-db-1 --move") != waits {
 				t.Errorf("the problems are %q", text)
 			}
 			if slices.Contains(v.Awaited(), nameOf(1)) != waits {
 				t.Errorf("the next run awaits %v", v.Awaited())
+			}
+		})
+	}
+}
+
+// A move ends the wait only for its own name, and only if it was made after the start.
+func TestMovesDuringDoubt(t *testing.T) {
+	service := func(name string) Claim {
+		return Claim{ID: name, Name: "shop-" + name + "-1", Service: "shop/" + name, Networks: []string{"back"}, Volume: true}
+	}
+	for name, c := range map[string]struct {
+		before, after Input // on the third host, while the first is down and after its start
+		want          string
+	}{
+		"an older move of another name": {Take{service("spare"), "cache"}, Tick{}, "host1"},
+		"an older move of the name":     {Take{service("spare"), "db"}, Tick{}, "host1"},
+		"an older decision":             {Take{service("spare"), "shop-spare-1"}, Tick{}, "host1"},
+		"a new move of another name":    {Tick{}, Take{service("spare"), "cache"}, "host1"},
+		"a new move of the name":        {Tick{}, Take{service("spare"), "db"}, ""},
+		"a new decision":                {Tick{}, Take{service("spare"), "shop-spare-1"}, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			w.starts(0, db("d"), true)
+			w.starts(0, service("cache"), true)
+			w.starts(1, service("replica"), true)
+			w.starts(2, service("spare"), true)
+			w.split(0, 1, 2)
+			w.step(2, c.before)
+			w.settle()
+			w.restart(0, []int{1, 2}, 0, 1, 0)
+			w.step(2, c.after)
+			w.settle()
+			if got := w.hosts[0].shown.Indexed().Choose("db", Asker{Project: "shop", Networks: []string{"back"}}, nil).Unheard; got != c.want {
+				t.Errorf("db waits for %q, want %q", got, c.want)
 			}
 		})
 	}

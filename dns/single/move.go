@@ -50,6 +50,7 @@ func (c *Core) take(now time.Time, in Take) error {
 	v := c.view().Indexed()
 	m := Move{At: now.UnixMilli()}
 	m.Project = v.Choose(in.Name, Asker{Project: ProjectOf(in.Claim.Service), Networks: in.Claim.Networks}, nil).project
+	m.At = max(m.At, c.doubts[m.Project].since+1)
 	for _, s := range v.named[in.Name] {
 		m.At = max(m.At, s.At+1)
 	}

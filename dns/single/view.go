@@ -17,10 +17,10 @@ type View struct {
 	Complete bool                 // all reachable peers have listed what they know
 	Peers    map[peer.Name]uint64 // as in Reachable
 
-	others    map[string][]Hosted             // by service, the oldest first
-	former    []Hosted                        // of all hosts
-	named     map[string][]standing           // by short name, the strongest first; see Indexed
-	awaited   map[string]map[peer.Name]string // see Core.awaited
+	others    map[string][]Hosted   // by service, the oldest first
+	former    []Hosted              // of all hosts
+	named     map[string][]standing // by short name, the strongest first; see Indexed
+	doubts    map[string]doubt      // by project
 	self      peer.Name
 	nickname  string
 	ephemeral bool // see Config
