@@ -161,7 +161,9 @@ func postgresHosts(t *testing.T) (dir string, hosts []*lab.Machine) {
 	one := hosts[0]
 	busybox, err := lab.Image()
 	must(t, err)
-	writeOn(t, one, dir+"/compose.yaml", codeBlock(t, failoverGuide, "yaml"))
+	// The replica gets a bind mount, with which it is no single service: host1 knows only that the project is on host2.
+	writeOn(t, one, dir+"/compose.yaml", strings.Replace(codeBlock(t, failoverGuide, "yaml"), "[replica:", "[./replica:", 1))
+	good(t, one.Run("install", "-d", "-o", "999", "-g", "999", dir+"/replica"))
 	writeOn(t, one, dir+"/root/entrypoint", postgresEntrypoint)
 	good(t, one.RunEnv(nil, string(busybox), "tar", "-x", "-C", dir+"/root"))
 	good(t, one.Run("sh", "-ec", "cd "+dir+postgresImage, postgresFiles))

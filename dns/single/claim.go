@@ -62,8 +62,9 @@ type statement struct {
 	Host     peer.Name
 	Nickname string
 	Version  int64
-	Claims   []Claim // sorted by ID
-	Former   []Claim `json:",omitempty"` // sorted by service, without IDs
+	Claims   []Claim  // sorted by ID
+	Former   []Claim  `json:",omitempty"` // sorted by service, without IDs
+	Projects []string `json:",omitempty"` // as in Present
 
 	raw string // as its host has encoded it, with the fields of later releases
 }

@@ -28,18 +28,19 @@ type Config struct {
 
 // Core is one peer's replica of all claims.
 type Core struct {
-	cfg    Config
-	log    *gossip.Log[peer.Name, *statement]
-	own    map[string]Claim         // by ID
-	former map[string]Claim         // by service
-	all    map[peer.Name]*statement // the latest of each host, including this one
-	doubts map[string]doubt         // by project
-	gone   []peer.Name
-	peers  map[peer.Name]uint64
-	shown  *View
-	kept   string // the statement that an ephemeral host has saved for itself
-	full   bool   // a claim was refused for its size, and none has ended since
-	fx     Effects
+	cfg     Config
+	log     *gossip.Log[peer.Name, *statement]
+	own     map[string]Claim         // by ID
+	former  map[string]Claim         // by service
+	all     map[peer.Name]*statement // the latest of each host, including this one
+	doubts  map[string]doubt         // by project
+	present []string                 // as in Present
+	gone    []peer.Name
+	peers   map[peer.Name]uint64
+	shown   *View
+	kept    string // the statement that an ephemeral host has saved for itself
+	full    bool   // a claim was refused for its size, and none has ended since
+	fx      Effects
 }
 
 // New returns a Core without claims.
@@ -60,6 +61,7 @@ func (c *Core) Restore(data []byte) error {
 		return err
 	}
 	if c.all[s.Host] = s; s.Host == c.cfg.Name {
+		c.present = s.Projects
 		for _, one := range s.Claims {
 			c.own[one.ID] = one
 		}
@@ -108,6 +110,8 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 	case Yield:
 		c.fx.Reply = &Reply{}
 		c.giveWay(in)
+	case Present:
+		c.present = in.Projects
 	case Gone:
 		c.gone = in.Hosts
 	case Reachable:
@@ -247,15 +251,17 @@ func (c *Core) loses(v *View, one Claim) bool {
 
 // state makes a new statement if the latest one under this host's name is not true. That one may be from before the host lost its state.
 func (c *Core) state(now time.Time) {
-	s := &statement{Host: c.cfg.Name, Nickname: c.cfg.Nickname}
+	s := &statement{Host: c.cfg.Name, Nickname: c.cfg.Nickname, Projects: c.present}
 	was := cmp.Or(c.all[s.Host], &statement{Nickname: s.Nickname})
 	s.Claims = slices.SortedFunc(maps.Values(c.own), func(a, b Claim) int { return strings.Compare(a.ID, b.ID) })
 	if c.cfg.Ephemeral {
 		defer c.keep(*s)
 		s.Claims = nil
+		s.Projects = nil
 	}
 	s.Former = slices.SortedFunc(maps.Values(c.former), func(a, b Claim) int { return strings.Compare(a.Service, b.Service) })
-	if was.Nickname == s.Nickname && slices.Equal(encode(was.Claims), encode(s.Claims)) && slices.Equal(encode(was.Former), encode(s.Former)) {
+	sameClaims := slices.Equal(encode(was.Claims), encode(s.Claims)) && slices.Equal(encode(was.Former), encode(s.Former))
+	if sameClaims && was.Nickname == s.Nickname && slices.Equal(was.Projects, s.Projects) {
 		return
 	}
 	s.Version = min(max(was.Version+1, now.UnixMilli()), maxVersion)

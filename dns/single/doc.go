@@ -12,7 +12,7 @@
 //   - Move: the user has given a single name to another container. The latest move of a name wins.
 //   - Former claim: what remains of a removed service while its project runs. It keeps other projects from answering in its place.
 //   - Doubt: a host has started, and has not heard yet from the hosts to which a project's names may have been moved.
-//   - Statement: all claims of one host, with a version. Only that host changes it.
+//   - Statement: all claims of one host and the projects that it has containers of, with a version. Only that host changes it.
 //
 // Every host saves all statements, and passes on those of absent hosts (gossip.Log.Adopt). So a claim holds while its host is down, even
 // for a host that joins meanwhile. A statement without claims stays, to supersede earlier ones.

@@ -39,19 +39,37 @@ func latestMove(claims []Hosted) (at int64) {
 	return at
 }
 
-// Await begins a doubt for each project that has claims on several hosts. It waits for those of them that may have news, except the
+// spread returns the projects that have containers on several hosts, each with those hosts in order.
+func (c *Core) spread() map[string][]peer.Name {
+	all := map[string][]peer.Name{}
+	for _, n := range slices.SortedFunc(maps.Keys(c.all), peer.Name.Compare) {
+		var claimed []string
+		for _, one := range c.all[n].Claims {
+			if !one.Copy {
+				claimed = append(claimed, ProjectOf(one.Service))
+			}
+		}
+		for _, project := range union(claimed, c.all[n].Projects) {
+			all[project] = append(all[project], n)
+		}
+	}
+	maps.DeleteFunc(all, func(_ string, hosts []peer.Name) bool { return len(hosts) == 1 })
+	return all
+}
+
+// Await begins a doubt for each project that has a claim and is on several hosts. It waits for those of them that may have news, except the
 // earlier holders that have yet to learn of a move. Await must be called between Restore and the first Step.
 func (c *Core) Await(now time.Time, mayHaveNews func(peer.Name) bool) {
+	spread := c.spread()
 	for project, claims := range c.projects() {
 		d := doubt{hosts: map[peer.Name]string{}, since: max(now.UnixMilli(), latestMove(claims))}
-		for _, h := range claims {
-			d.hosts[h.Host] = cmp.Or(c.all[h.Host].Nickname, h.Host.String())
+		behind := outdated(claims)
+		for _, n := range spread[project] {
+			if n != c.cfg.Name && !behind[n] && mayHaveNews(n) {
+				d.hosts[n] = cmp.Or(c.all[n].Nickname, n.String())
+			}
 		}
-		if len(d.hosts) > 1 {
-			behind := outdated(claims)
-			maps.DeleteFunc(d.hosts, func(n peer.Name, _ string) bool { return n == c.cfg.Name || behind[n] || !mayHaveNews(n) })
-			c.doubts[project] = d
-		}
+		c.doubts[project] = d // the first Step ends one without hosts
 	}
 }
 

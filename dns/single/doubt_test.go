@@ -67,6 +67,33 @@ func TestDoubt(t *testing.T) {
 	}
 }
 
+// A host is awaited for any container of the project, unless it is ephemeral and so can take no name.
+func TestDoubtWithoutClaim(t *testing.T) {
+	for name, c := range map[string]struct {
+		projects  []string
+		ephemeral bool
+		want      string
+	}{
+		"the same project":  {projects: []string{"blog", "shop"}, want: "host1"},
+		"another project":   {projects: []string{"blog"}},
+		"an ephemeral host": {projects: []string{"shop"}, ephemeral: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			w.hosts[1].ephemeral = c.ephemeral
+			w.boot(1)
+			w.step(0, Present{[]string{"shop"}})
+			w.step(1, Present{c.projects})
+			w.starts(0, db("d"), true)
+			w.restart(1, nil)
+			w.restart(0, []int{1, 2}, 0, 1, 2)
+			if got := w.hosts[0].shown.Indexed().Choose("db", Asker{Project: "shop", Networks: []string{"back"}}, nil).Unheard; got != c.want {
+				t.Errorf("db waits for %q, want %q", got, c.want)
+			}
+		})
+	}
+}
+
 // A move ends the wait only for its own name, and only if it was made after the start.
 func TestMovesDuringDoubt(t *testing.T) {
 	service := func(name string) Claim {

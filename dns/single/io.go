@@ -26,6 +26,9 @@ type Release struct{ ID string }
 // Retract takes a network out of the claim of a local container that has failed to enter it.
 type Retract struct{ ID, Network string }
 
+// Present lists the projects that have containers on this host, running or not, sorted. Their names may be moved to this host.
+type Present struct{ Projects []string }
+
 // Gone lists all hosts that have left for good. Their claims are dropped, and ignored while they are listed. If this host is listed, it
 // yields to every rival.
 type Gone struct{ Hosts []peer.Name }
@@ -44,6 +47,7 @@ func (Want) input()      {}
 func (Runs) input()      {}
 func (Release) input()   {}
 func (Retract) input()   {}
+func (Present) input()   {}
 func (Gone) input()      {}
 func (Reachable) input() {}
 func (Message) input()   {}

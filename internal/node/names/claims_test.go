@@ -29,7 +29,7 @@ func beside(t *testing.T) *Claims {
 	for host, value := range other.Step(time.Now().Add(-time.Hour), single.Want{Claim: db}).Save {
 		b.Store.Keep(store.Save{Key: singlePrefix + host.String(), Value: value})
 	}
-	loop := openSingles(b.Store, nodetest.Mesh(), nodetest.Quiet)
+	loop := openSingles(b.Store, nodetest.Mesh(), b.Records, nodetest.Quiet)
 	nodetest.Run(t, loop.Run)
 	served := serveNames(t, b)
 	served.Announce(t.Context())

@@ -82,7 +82,7 @@ func (ps *Parts) openHealth(_ context.Context, p *part.Part) error {
 
 // openSingles opens the claims to services that run on one host only.
 func (ps *Parts) openSingles(_ context.Context, p *part.Part) error {
-	ps.Singles = openSingles(ps.Store, ps.cluster.Mesh, ps.Log.With("part", "names"))
+	ps.Singles = openSingles(ps.Store, ps.cluster.Mesh, ps.inventory.Records, ps.Log.With("part", "names"))
 	p.Loop(part.Decide, "keep services single", ps.Singles.Run)
 	return nil
 }

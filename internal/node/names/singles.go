@@ -10,6 +10,7 @@ import (
 	"weave.example/weave/dns/single"
 	"weave.example/weave/internal/node/cluster"
 	"weave.example/weave/internal/node/cluster/coreloop"
+	"weave.example/weave/internal/node/inventory"
 	"weave.example/weave/internal/store"
 	"weave.example/weave/internal/util/queue"
 	"weave.example/weave/peer"
@@ -23,6 +24,8 @@ type Singles struct {
 	*coreloop.Loop[single.Input, single.View, single.Reply]
 	core     *single.Core
 	mesh     *cluster.Mesh
+	records  *inventory.Records
+	present  []string
 	reported map[peer.Name]uint64
 	gone     []peer.Name
 	changed  chan struct{} // has a value after a new view
@@ -30,9 +33,9 @@ type Singles struct {
 }
 
 // openSingles loads the saved claims.
-func openSingles(st *store.Store, m *cluster.Mesh, log *slog.Logger) *Singles {
+func openSingles(st *store.Store, m *cluster.Mesh, records *inventory.Records, log *slog.Logger) *Singles {
 	self := m.View.Load().Self
-	s := &Singles{mesh: m, changed: make(chan struct{}, 1), core: single.New(single.Config{
+	s := &Singles{mesh: m, records: records, changed: make(chan struct{}, 1), core: single.New(single.Config{
 		Name: self.Name, Nickname: self.Nickname, Incarnation: self.Incarnation, Rand: cluster.NewRand(), Ephemeral: self.Ephemeral > 0,
 	})}
 	for _, saved := range st.List(singlePrefix) {
@@ -47,7 +50,9 @@ func openSingles(st *store.Store, m *cluster.Mesh, log *slog.Logger) *Singles {
 		Message: func(from peer.Name, data []byte) single.Input { return single.Message{From: from, Data: data} },
 		Refuse:  func(_ single.Reply, err error) single.Reply { return single.Reply{Err: err} },
 	}, m, peer.ChannelSingles, st)
-	s.Feed(single.Tick{}) // publishes the first view
+	s.present = s.projects()
+	s.Feed(single.Present{Projects: s.present}) // publishes the first view
+	records.OnChange(func(string) { s.Wake() })
 	return s
 }
 
@@ -73,7 +78,7 @@ func (s *Singles) step(now time.Time, in single.Input) (out coreloop.Effects[sin
 // OnChange subscribes to new views. f must not block. OnChange must be called before Run.
 func (s *Singles) OnChange(f func()) { s.onChange = append(s.onChange, f) }
 
-// look returns inputs for changes of the mesh's view.
+// look returns inputs for changes of the mesh's view and of this host's projects.
 func (s *Singles) look() (all []single.Input) {
 	v := s.mesh.View.Load()
 	if now := v.Incarnations(); !maps.Equal(now, s.reported) {
@@ -84,7 +89,21 @@ func (s *Singles) look() (all []single.Input) {
 		s.gone = v.Ended
 		all = append(all, single.Gone{Hosts: v.Ended})
 	}
+	if now := s.projects(); !slices.Equal(now, s.present) {
+		s.present = now
+		all = append(all, single.Present{Projects: now})
+	}
 	return all
+}
+
+// projects returns the sorted projects of this host's containers. A record lasts until its container is removed.
+func (s *Singles) projects() []string {
+	all := map[string]bool{}
+	for _, id := range s.records.IDs() {
+		all[single.ProjectOf(s.records.Container(id).Service())] = true
+	}
+	delete(all, "")
+	return slices.Sorted(maps.Keys(all))
 }
 
 // Claims returns the latest view. That of a nil Singles is empty.
