@@ -87,8 +87,9 @@ func TestDockerFailoverPage(t *testing.T) {
 		t.Errorf("after the name has moved back:\n%s", status)
 	}
 
-	// host2 fails while host1's daemon is down. The remedy in the status ends the wait for it.
+	// Without its daemon, host1 would not learn of a move. host2 fails meanwhile, and the remedy in the status ends the wait for it.
 	good(t, one.Weave("stop"))
+	findsNoPrimary(t, one)
 	must(t, two.Host.Cut(true), two.Crash())
 	good(t, one.Weave("launch", "--resume"))
 	findsNoPrimary(t, one)

@@ -133,6 +133,7 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		c.gossip(now, gossip.Input[peer.Name, *statement]{Own: c.log.Adopt(c.all, func(peer.Name) bool { return false })})
 		c.resolve()
 		v := c.view()
+		v.spread = c.spread()
 		v.doubts = maps.Clone(c.doubts)
 		if !reflect.DeepEqual(v, c.shown) {
 			c.shown = v

@@ -112,6 +112,11 @@ func (d doubt) confirmedBy(h Hosted) bool {
 	return m.At > d.since && !m.Lost
 }
 
+// MayLose reports whether a local container has a single name in a project on several hosts. Only a running daemon would learn of its move.
+func (v *View) MayLose(id, name string) bool {
+	return slices.ContainsFunc(v.named[name], func(s standing) bool { return s.ID == id && s.right != shares && v.spread[s.Project] != nil })
+}
+
 // Awaited returns the hosts that single names wait for. They may have news for the next run too.
 func (v *View) Awaited() (hosts []peer.Name) {
 	for _, d := range v.doubts {

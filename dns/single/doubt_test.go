@@ -67,7 +67,8 @@ func TestDoubt(t *testing.T) {
 	}
 }
 
-// A host is awaited for any container of the project, unless it is ephemeral and so can take no name.
+// A host is awaited for any container of the project, unless it is ephemeral and so can take no name. The same hosts keep a
+// name from being given without a daemon.
 func TestDoubtWithoutClaim(t *testing.T) {
 	for name, c := range map[string]struct {
 		projects  []string
@@ -86,6 +87,9 @@ func TestDoubtWithoutClaim(t *testing.T) {
 			w.step(1, Present{c.projects})
 			w.starts(0, db("d"), true)
 			w.restart(1, nil)
+			if got := w.hosts[0].shown.Indexed().MayLose("d", "db"); got != (c.want != "") {
+				t.Errorf("db may lose its name while the daemon is down: %v", got)
+			}
 			w.restart(0, []int{1, 2}, 0, 1, 2)
 			if got := w.hosts[0].shown.Indexed().Choose("db", Asker{Project: "shop", Networks: []string{"back"}}, nil).Unheard; got != c.want {
 				t.Errorf("db waits for %q, want %q", got, c.want)

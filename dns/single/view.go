@@ -17,10 +17,11 @@ type View struct {
 	Complete bool                 // all reachable peers have listed what they know
 	Peers    map[peer.Name]uint64 // as in Reachable
 
-	others    map[string][]Hosted   // by service, the oldest first
-	former    []Hosted              // of all hosts
-	named     map[string][]standing // by short name, the strongest first; see Indexed
-	doubts    map[string]doubt      // by project
+	others    map[string][]Hosted    // by service, the oldest first
+	former    []Hosted               // of all hosts
+	named     map[string][]standing  // by short name, the strongest first; see Indexed
+	doubts    map[string]doubt       // by project
+	spread    map[string][]peer.Name // see Core.spread
 	self      peer.Name
 	nickname  string
 	ephemeral bool // see Config

@@ -123,7 +123,8 @@ func (c asker) view() string {
 	return view
 }
 
-// pins returns the names that must not lead the asker to a local container that it sees: another project's, or an earlier holder.
+// pins returns the names that must not lead the asker to a local container that it sees: another project's, or a holder that has
+// lost the name or may lose it.
 func (c asker) pins(services map[string]*localService) Pins {
 	list := c.ports()
 	visible := c.through(list)
@@ -155,10 +156,11 @@ func (c asker) pins(services map[string]*localService) Pins {
 	return pins
 }
 
-// localAddrs returns those addresses of a short name that are on this host and are given, in order.
+// localAddrs returns those addresses of a short name that are on this host and are given, in order. It leaves out a holder that may lose
+// the name while the daemon is down.
 func (rs *Resolver) localAddrs(name string, given func(netip.Addr) bool) (addrs []netip.Addr) {
 	for _, r := range rs.Names.Lookup(rs.Cfg.Domain.Complete(name)) {
-		if given(r.Addr) && rs.Ports.Has(r.OwnerID) {
+		if given(r.Addr) && rs.Ports.Has(r.OwnerID) && !rs.Claims().MayLose(r.OwnerID, name) {
 			addrs = append(addrs, r.Addr)
 		}
 	}
