@@ -57,6 +57,9 @@ func TestDockerFailoverPage(t *testing.T) {
 	prints(t, "shop lead nowhere until this host has heard from host2", one.Weave, "status")
 	prints(t, "^f$", sql(one, oldPrimary), "select pg_is_in_recovery()")
 	findsNoPrimary(t, one)
+	if r := one.Weave("trace", "shop-app-1", "db", "5432"); !strings.Contains(r.Stdout, "has not heard from since its start") {
+		t.Errorf("trace does not name the wait: %v", r)
+	}
 	good(t, one.Weave("restart"))
 	findsNoPrimary(t, one)
 	must(t, one.Host.Cut(false))

@@ -111,6 +111,17 @@ func (c Choice) Reason(name string) string {
 	return messagef("%s belongs to %s on %s", name, c.Holders[0].Name, c.Holders[0].Nickname)
 }
 
+// Vacancy tells the user why a single name that has Holders leads nowhere.
+func (c Choice) Vacancy(name string) string {
+	switch h := c.Holders[0]; {
+	case c.Unheard != "":
+		return c.Reason(name) + ", which this host has not heard from since its start; 'weave status' says how to end the wait"
+	case h.Running && h.Reachable:
+		return messagef("%s, which runs without that name; add it there with 'weave dns-add %s -h %s'", c.Reason(name), h.Name, name)
+	}
+	return c.Reason(name) + ", which is stopped or away"
+}
+
 // ProjectOf returns the project of a Claim.Service, or "".
 func ProjectOf(service string) string { return service[:max(strings.LastIndexByte(service, '/'), 0)] }
 

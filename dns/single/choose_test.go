@@ -188,3 +188,19 @@ func TestMove(t *testing.T) {
 	w.step(0, Take{primary, "db"})
 	all("shop/db", 0, 2)
 }
+
+func TestVacancy(t *testing.T) {
+	holder := func(running, reachable bool) []Hosted {
+		return []Hosted{{Claim: Claim{Name: "shop-db-1", Running: running}, Nickname: "host1", Reachable: reachable}}
+	}
+	for want, c := range map[string]Choice{
+		"which runs without that name":         {Holders: holder(true, true)},
+		"on host1, which is stopped":           {Holders: holder(false, true)},
+		"or away":                              {Holders: holder(true, false)},
+		"host2, which this host has not heard": {Holders: holder(true, true), Unheard: "host2"},
+	} {
+		if got := c.Vacancy("db"); !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q in it", got, want)
+		}
+	}
+}

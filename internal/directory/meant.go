@@ -42,7 +42,7 @@ func (choose Chooser) Meant(from Entry, ref Ref, found []Entry) (meant, others [
 	for _, e := range found {
 		project := single.ProjectOf(e.Service)
 		foreign := by.Project != "" && project != by.Project && strings.EqualFold(e.Service, project+"/"+ref.Name)
-		if choice.Admits(e.candidate()) && (near(e) || !foreign || ref.Network != "") {
+		if choice.Admits(e.candidate()) && choice.Unheard == "" && (near(e) || !foreign || ref.Network != "") {
 			meant = append(meant, e)
 		} else {
 			others = append(others, e)
@@ -54,7 +54,7 @@ func (choose Chooser) Meant(from Entry, ref Ref, found []Entry) (meant, others [
 		why = fmt.Sprintf("%s, and %s is in neither project; write %s, or in a program a container's name such as %s",
 			choice.Reason(ref.Name), from.Name, strings.Join(choice.Between, " or "), others[0].Name)
 	case choice.Holders != nil:
-		why = fmt.Sprintf("%s, which is stopped or away; start it, or write %s if you mean that other container", choice.Reason(ref.Name), others[0])
+		why = fmt.Sprintf("%s; write %s if you mean that container", choice.Vacancy(ref.Name), others[0])
 	case choice.Single():
 		why = fmt.Sprintf("%s; write %s if you mean that container", choice.Reason(ref.Name), others[0])
 	default:

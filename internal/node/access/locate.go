@@ -161,7 +161,7 @@ func (l *Locator) missing(ref directory.Ref, net networks.Network) error {
 	case choice.Between != nil:
 		return api.Invalid(choice.Reason(ref.Name) + "; write " + strings.Join(choice.Between, " or "))
 	case choice.Vacant && choice.Holders != nil:
-		return directory.NotFound(choice.Reason(ref.Name) + ", which is stopped or away")
+		return directory.NotFound(choice.Vacancy(ref.Name))
 	}
 	ref.Network = ""
 	return l.Directory().Missing(ref)
