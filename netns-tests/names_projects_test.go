@@ -508,6 +508,11 @@ func (s *projectSite) keepsProjectsApart(t *testing.T) {
 	s.keepsApartWhileStalled(t, table, apart...)
 	good(t, s.near.weave("stop"))
 	table.holds(t, "after a stop", apart...)
+	for _, name := range words("app app.weave.local") {
+		if got := table.askers["q-app-1"].ask(forA(name).byTCP()); got != noAnswer {
+			t.Errorf("after a stop, %s gets %s by TCP", name, got)
+		}
+	}
 
 	good(t, s.near.weave("launch", "--resume", "--no-restart"))
 	table.holds(t, "after a start", apart...)

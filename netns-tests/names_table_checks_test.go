@@ -131,6 +131,8 @@ func (s *runningSite) otherQuestions(c *rowContainer, up bool) []question {
 	}
 	if len(c.attachedTo()) == 0 {
 		all = append(all, forA("web.weave.local"), forA("shop.weave.local"))
+	} else if !up { // the keeper refuses TCP
+		all = slices.DeleteFunc(all, func(q question) bool { return q == q.byTCP() })
 	}
 	return all
 }
@@ -353,6 +355,7 @@ func (s *runningSite) checkDown(t *testing.T, state string) {
 			s.compareOthers(&d, c, s.otherQuestions(c, false), false)
 			if q := forA("web.weave.local"); len(c.attachedTo()) > 0 {
 				d.compare(q, c.ask(q), noSuchName, "want")
+				d.compare(q.byTCP(), c.ask(q.byTCP()), noAnswer, "want")
 			}
 			s.compareRoutes(&d, c)
 			if len(d) == 0 {

@@ -1,6 +1,7 @@
 package netnstests
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	mdns "github.com/miekg/dns"
+	"golang.org/x/sys/unix"
 
 	"weave.example/weave/internal/testing/area"
 	"weave.example/weave/netns-tests/lab"
@@ -160,6 +162,14 @@ func (k *kept) answer(c *mdns.Conn) *mdns.Msg {
 	return m
 }
 
+// refusesTCP checks that web's connection to its own server is reset.
+func (k *kept) refusesTCP() {
+	k.t.Helper()
+	if m, err := query(k.web.NS, "tcp", keptServer, "db.weave.local.", mdns.TypeA); !errors.Is(err, unix.ECONNREFUSED) {
+		k.t.Errorf("a query by TCP without a daemon: %v, %v; want a refusal", m, err)
+	}
+}
+
 // state returns what tells web's interface and table from new ones, and whether the interface has lost its carrier.
 func (k *kept) state() string {
 	k.t.Helper()
@@ -244,6 +254,7 @@ func TestKeeperLetsGo(t *testing.T) {
 		if m, err := query(k.web.NS, "udp", keptServer, "db.weave.local.", mdns.TypeA); err != nil || m.Rcode != mdns.RcodeNameError {
 			t.Errorf("a name in the domain without a daemon: %v, %v", m, err)
 		}
+		k.refusesTCP()
 		files = countOpen(keeper, "socket:")
 		must(t, k.db.Close())
 		eventually(t, soon, func() error {
@@ -294,6 +305,7 @@ func TestKeeperStandsInForStalledDaemon(t *testing.T) {
 		if waited := time.Since(began); waited >= 3*2*time.Second {
 			t.Errorf("further queries have waited as long as the first: %v", waited)
 		}
+		k.refusesTCP()
 		eventually(t, soon, func() error {
 			if n := countOpen(keeper, "socket:"); n > files {
 				return fmt.Errorf("the keeper has %d sockets, and had %d", n, files)

@@ -114,7 +114,7 @@ func matchQueries() []nft.Expr {
 }
 
 // Flags of TCP.
-const syn, ack = 0x02, 0x10
+const syn, rst, ack = 0x02, 0x04, 0x10
 
 func marked(mark uint32) nft.Expr { return nft.MetaIs(unix.NFT_META_MARK, nft.Native32(mark)...) }
 

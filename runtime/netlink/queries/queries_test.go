@@ -150,6 +150,29 @@ func listenUDP(t *testing.T, ns *netns.NS, at netip.AddrPort) (c *net.UDPConn) {
 	return c
 }
 
+// A refused connection fails at once, although its server listens.
+func TestRefuse(t *testing.T) {
+	eachFamily(t, func(t *testing.T, ns *netns.NS, q *Queue, _ []*os.File, server netip.AddrPort) {
+		go func() {
+			for m, err := q.Read(); err == nil; m, err = q.Read() {
+				q.Refuse(m)
+			}
+		}()
+		err := ns.Do(func() error {
+			own, err := net.Listen("tcp", server.String())
+			if err != nil {
+				return err
+			}
+			defer own.Close()
+			_, err = net.DialTimeout("tcp", server.String(), 10*time.Second)
+			return err
+		})
+		if !errors.Is(err, unix.ECONNREFUSED) {
+			t.Errorf("got %v, want a refusal", err)
+		}
+	})
+}
+
 // A connection is diverted to a listener, and Dial reaches the server itself.
 func TestStreams(t *testing.T) {
 	eachFamily(t, func(t *testing.T, ns *netns.NS, q *Queue, _ []*os.File, server netip.AddrPort) {

@@ -83,7 +83,7 @@ func makeRoom(fd int) error {
 	return os.NewSyscallError("write", err)
 }
 
-// Queue holds a namespace's queries. Each waits until it is passed, answered, diverted or put back.
+// Queue holds a namespace's queries. Each waits until it is passed, answered, refused, diverted or put back.
 type Queue struct {
 	owner   *os.File // of the table
 	file    *os.File
@@ -120,6 +120,7 @@ type Query struct {
 	Message  []byte // valid until the next Read
 
 	id, link, mark uint32
+	sequence       uint32 // of a connection's first packet
 }
 
 // Read waits for the next query. After Stop it returns os.ErrDeadlineExceeded.
@@ -205,18 +206,31 @@ func (q *Queue) PutBack(m Query) { q.verdict(m, verdictRepeat, 0) }
 // Divert sends a connection to the listeners of Listen. Without them it goes on.
 func (q *Queue) Divert(m Query) { q.verdict(m, verdictAccept, markDiverted) }
 
-// Answer drops a UDP query and sends its sender an answer, unless that is nil. An answer that cannot be sent counts as a lost packet.
+// Answer drops a UDP query and sends its sender an answer, unless that is nil.
 func (q *Queue) Answer(m Query, answer []byte) {
-	defer q.verdict(m, verdictDrop, 0)
+	if answer != nil {
+		q.reply(m, datagram(m.To, m.From, answer))
+	}
+	q.verdict(m, verdictDrop, 0)
+}
+
+// Refuse drops the first packet of a connection, and resets that.
+func (q *Queue) Refuse(m Query) {
+	q.reply(m, reset(m))
+	q.verdict(m, verdictDrop, 0)
+}
+
+// reply sends a packet to a query's sender. One that cannot be sent counts as lost.
+func (q *Queue) reply(m Query, packet []byte) {
 	socket, client := 0, m.From.Addr()
 	if client.Is6() {
 		socket = 1
 	}
-	if answer == nil || socket >= len(q.answers) {
+	if socket >= len(q.answers) {
 		return
 	}
 	_ = control(q.answers[socket], func(fd int) error {
-		packet, to := datagram(m.To, m.From, answer), sockaddr(netip.AddrPortFrom(client, 0), m.link)
+		to := sockaddr(netip.AddrPortFrom(client, 0), m.link)
 		if err := unix.Sendto(fd, packet, 0, to); err != unix.EPERM {
 			return err
 		}

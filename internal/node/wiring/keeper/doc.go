@@ -20,7 +20,7 @@
 //   - It denies the names in weave's domain, which must not reach other servers. A rule could only drop or reject them, and resolvers would
 //     then fail for every name that they try with that domain first. A queue keeps its namespace alive, so the keeper closes it once the
 //     namespace has neither a process nor a mount.
-//     It also answers the names in Item.Pinned.
+//     It also answers the names in Item.Pinned, and refuses DNS over TCP, which may ask for either.
 //   - It follows the sysctls of IP forwarding for runtime.TransitRules, because no rule can read them.
 //   - It holds the file of Senders while the host has a kernel path, because the kernel deletes a table with its owner.
 //

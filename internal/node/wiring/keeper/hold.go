@@ -31,7 +31,8 @@ func hold(it Item) *holder {
 	return h
 }
 
-// read starts to hold back up to limit queries. Of the others it answers those in the domain or pinned, and passes the rest.
+// read starts to hold back up to limit queries. Of the others it refuses those by TCP, answers those in the domain or pinned, and
+// passes the rest.
 func (h *holder) read(limit int) {
 	q, err := queries.New(h.files)
 	if err != nil {
@@ -40,25 +41,35 @@ func (h *holder) read(limit int) {
 	h.queue = q
 	h.reading.Go(func() {
 		for m, err := q.Read(); err == nil; m, err = q.Read() {
-			if len(h.held) < limit && server.MayClaim(m.Message, h.Suffixes) {
+			switch {
+			case len(h.held) < limit && (m.Stream || server.MayClaim(m.Message, h.Suffixes)):
 				h.held = append(h.held, m)
-			} else if answer := h.answer(m); answer != nil {
-				q.Answer(m, answer)
-			} else {
+			case h.Domain == "" || isForOtherWeave(m):
 				q.Pass(m)
+			case m.Stream: // its queries would show only after the handshake
+				q.Refuse(m)
+			default:
+				if answer := h.answer(m); answer != nil {
+					q.Answer(m, answer)
+				} else {
+					q.Pass(m)
+				}
 			}
 		}
 	})
 }
 
+// isForOtherWeave reports whether a query is for the server of another weave that runs in the namespace.
+func isForOtherWeave(m queries.Query) bool {
+	to := m.To.Addr()
+	return to != runtime.ServiceAddress() && runtime.ServiceRange().Contains(to)
+}
+
 // answer returns the answer to a query for a pinned name or in the domain, and nil for any other. Without addresses it is NXDOMAIN, because
 // after other errors resolvers wait or skip the rest of their search list. It has no SOA record, so that no cache keeps it (RFC 2308, section 5).
 func (it Item) answer(m queries.Query) []byte {
-	if to := m.To.Addr(); to != runtime.ServiceAddress() && runtime.ServiceRange().Contains(to) { // another weave runs in the namespace
-		return nil
-	}
 	var query mdns.Msg
-	if it.Domain == "" || query.Unpack(m.Message) != nil || len(query.Question) != 1 {
+	if query.Unpack(m.Message) != nil || len(query.Question) != 1 {
 		return nil
 	}
 	q := query.Question[0]
@@ -81,7 +92,7 @@ func (it Item) answer(m queries.Query) []byte {
 		}
 	}
 	reply.Truncate(mdns.MinMsgSize)
-	reply.Truncated = false   // the engine would answer the retry by TCP
+	reply.Truncated = false   // a retry by TCP would be refused
 	answer, _ := reply.Pack() // its question has been unpacked
 	return answer
 }
