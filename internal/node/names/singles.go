@@ -100,7 +100,8 @@ func (s *Singles) look() (all []single.Input) {
 func (s *Singles) projects() []string {
 	all := map[string]bool{}
 	for _, id := range s.records.IDs() {
-		all[single.ProjectOf(s.records.Container(id).Service())] = true
+		project := single.ProjectOf(s.records.Container(id).Service())
+		all[project] = true
 	}
 	delete(all, "")
 	return slices.Sorted(maps.Keys(all))
