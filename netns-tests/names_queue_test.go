@@ -40,15 +40,19 @@ func TestQueriesFollowTheDaemon(t *testing.T) {
 			attach()
 			const own, theirs = "127.0.0.53", mdns.RcodeNotAuth
 			serveCode(t, b.NS, own, theirs)
-			check := func(when string, want map[string]int) {
+			checkBy := func(when string, want map[string]int, networks ...string) {
 				t.Helper()
 				for name, rcode := range want {
-					for _, network := range []string{"udp", "tcp"} {
+					for _, network := range networks {
 						if m, err := query(b.NS, network, own, name, mdns.TypeA); err != nil || m.Rcode != rcode {
 							t.Errorf("%s, %s by %s: %v, %v; want the code %d", when, name, network, m, err, rcode)
 						}
 					}
 				}
+			}
+			check := func(when string, want map[string]int) {
+				t.Helper()
+				checkBy(when, want, "udp", "tcp")
 			}
 			with := map[string]int{"web.": 0, "web.weave.": 0, "db.weave.local.": mdns.RcodeNameError, "db.": theirs, "example.com.": theirs}
 			without := map[string]int{"web.": theirs, "example.com.": theirs}
@@ -69,7 +73,7 @@ func TestQueriesFollowTheDaemon(t *testing.T) {
 			system(t, b.NS, "nft", "flush", "ruleset")
 			check("after a flush", with)
 
-			// A query that meets no daemon waits for the next one, while others pass.
+			// A query that meets no daemon waits for the next one if it may be for weave, as any by TCP may. Others pass.
 			ask := func() *mdns.Conn {
 				var c *mdns.Conn
 				must(t, b.Do(func() (err error) { c, err = mdns.Dial("udp", own+":53"); return err }))
@@ -79,8 +83,20 @@ func TestQueriesFollowTheDaemon(t *testing.T) {
 			}
 			userRun(t, weave("stop"))
 			waiting := ask()
-			check("during a restart", map[string]int{"example.com.": theirs})
+			var streamed *mdns.Msg
+			connected := make(chan error, 1)
+			go func() {
+				connected <- b.Do(func() (err error) {
+					patient := mdns.Client{Net: "tcp", Timeout: settle}
+					streamed, _, err = patient.Exchange(new(mdns.Msg).SetQuestion("web.", mdns.TypeA), own+":53")
+					return err
+				})
+			}()
+			checkBy("during a restart", map[string]int{"example.com.": theirs}, "udp")
 			start()
+			if err := <-connected; err != nil || !slices.Equal(addresses(streamed), []string{"10.2.1.1"}) {
+				t.Errorf("the connection during a restart: %v, %v", streamed, err)
+			}
 			if m, err := waiting.ReadMsg(); err != nil || !slices.Equal(addresses(m), []string{"10.2.1.1"}) {
 				t.Errorf("the query during a restart: %v, %v", m, err)
 			}
@@ -92,7 +108,7 @@ func TestQueriesFollowTheDaemon(t *testing.T) {
 			if m, err := query(b.NS, "udp", own, "web.WeaVe.locaL.", mdns.TypeA); err != nil || m.Rcode != mdns.RcodeNameError {
 				t.Errorf("a name in the domain after a stop: %v, %v", m, err)
 			}
-			check("after a stop", map[string]int{"example.com.": theirs, "notweave.local.": theirs})
+			checkBy("after a stop", map[string]int{"example.com.": theirs, "notweave.local.": theirs}, "udp")
 			clean := func(commands ...string) {
 				t.Helper()
 				eventually(t, soon, func() error {
