@@ -9,6 +9,9 @@
 // Containers that share a namespace are one Endpoint, with the names and labels of all. If an allow rule matches one of them and a later deny
 // rule another, the deny holds; see Dispute. A stopped container that may start there without notice counts for deny rules alone.
 //
+// A Claim is what an endpoint's containers ask for with a label; see Document.WithClaims. An OutRule is for connections to the outside,
+// which no Filter sees.
+//
 // Filter.Judge evaluates a packet once on each host that it passes, in this order:
 //
 //	tagged (VLAN)                       drop
@@ -16,6 +19,7 @@
 //	ARP, ND, MLD, IGMP                  pass
 //	part of an allowed flow             pass, as does an ICMP error about such a flow
 //	weave DNS, DHCP from and to hosts   pass
+//	the destination has a Claim         drop, unless one of its entries matches
 //	the first rule that matches         its action; allow starts a flow
 //	no rule matches                     the default
 //

@@ -56,6 +56,15 @@
 //
 // The Enforcer gets the host's own endpoints from the Roster, and puts those of all hosts into a members.Table.
 //
+// # Labels and the outside
+//
+// A claim is what an endpoint asks for with the label weave.allow-from (claims.go). The rules of this host's claims precede those of the
+// policy in the same table or filter, so that both share one table of flows. A new claim is written like a new policy; a further replica
+// only changes members. Other hosts know a claim from the endpoint's labels, and use it to explain and to wait for confirmations.
+//
+// Traffic to the outside passes no bridge of weave. A runtime.Fence in the container's namespace therefore holds the rules of the label
+// weave.allow-out, and those of the policy that name addresses (fences.go). Admit returns once it is written.
+//
 // # Kubernetes
 //
 // A PodEnforcer watches pods, namespaces and policies (runtime/kubernetes/client), translates them with a netpolicy.Core, and passes the

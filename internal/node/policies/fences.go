@@ -253,7 +253,7 @@ func (l *Enforcer) testOutside(v *api.PolicyVerdict, from, to end, proto uint8, 
 	}
 	_, pod := api.PodOf(known.Labels, nil)
 	routed := slices.ContainsFunc(slices.Concat(slices.Collect(maps.Values(l.sites))...), holds)
-	if known.Profile.Image != "" && !pod && !routed && to.holder == (members.Key{}) {
+	if runtime.IsEngineID(from.holder.ID) && !pod && !routed && to.holder == (members.Key{}) {
 		*v = api.PolicyVerdict{Allowed: true, Outside: true, NoPolicy: v.NoPolicy, From: v.From, To: v.To, Service: v.Service}
 		if l.parsed != nil {
 			r := filter.DecideOut(l.membersOf(l.parsed).Concerning(l.parsed.OutRules(), own), to.addr, proto, port)

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"weave.example/weave/internal/api"
-	"weave.example/weave/runtime"
 )
 
 const (
@@ -141,7 +140,7 @@ func ownPolicy(s api.PolicyStatus) string {
 	rules.add("LINE", "RULE", "PACKETS", "BYTES")
 	for _, r := range s.Rules {
 		line := any(r.Line)
-		if strings.HasSuffix(r.Text, "("+runtime.LabelFrom+")") {
+		if strings.HasSuffix(r.Text, "(weave.allow-from)") {
 			line = "-"
 		}
 		rules.add(line, r.Text, r.Packets, r.Bytes)
