@@ -17,20 +17,21 @@ import (
 //		chain output {
 //			type filter hook output priority filter + 10;
 //			oifname "lo" accept
-//			ct direction reply accept
+//			ct direction reply ct mark & 0x10000000 == 0 accept
 //			ip daddr 10.32.0.0/12 accept
 //			...                                    DNS, neighbour discovery, and multicast on weave's interfaces
 //			jump labelled
 //			oifname "ethwe0" accept
 //			ip daddr 169.254.169.254 drop          the policy's rules
 //		}
+//		chain input { ... }                        see markMidway
 //		chain labelled {
 //			ip daddr 203.0.113.0/24 tcp dport 443 return
 //			drop
 //		}
 //	}
 //
-// The rules judge every packet of a client, so new ones cut the connections that they deny.
+// The rules judge every packet of a client, so new ones cut the connections that they deny. What a server still sends arrives.
 var fenceTable = nft.Table{Family: nft.FamilyInet, Name: "weave-fence"}
 
 // onLink holds the destinations that no router forwards to, unless it is set up for multicast.
@@ -52,7 +53,7 @@ func SetFence(ns *netns.NS, f runtime.Fence) error {
 	by := func(link string) nft.Expr { return nft.MetaIs(unix.NFT_META_OIFNAME, nft.IfName(link)...) }
 	to := func(p netip.Prefix) nft.Expr { return nft.Seq(nft.IPOf(p.Addr()).Match(), nft.To(p)) }
 	pass(by("lo"))
-	pass(nft.Expr{&expr.Ct{Key: expr.CtKeyDIRECTION, Register: nft.R0}}, nft.Is(nft.R0, ctReply))
+	pass(isReply(nft.R0), ctBits(unix.NFT_CMP_EQ, expr.CtKeyMARK, markTurned))
 	for _, p := range f.Inside {
 		pass(to(p))
 	}
@@ -70,13 +71,32 @@ func SetFence(ns *netns.NS, f runtime.Fence) error {
 	for _, link := range f.Links {
 		pass(by(link))
 	}
+	markMidway(b)
 	addFenceRules(b, "labelled", f.Label)
 	addFenceRules(b, "output", f.Policy)
 	return nft.Commit(ns, b)
 }
 
-// ctReply is IP_CT_DIR_REPLY (include/uapi/linux/netfilter/nf_conntrack_tuple_common.h).
-const ctReply = 1
+// markTurned is the bit in the mark of a connection whose server the kernel has taken for the client.
+const markTurned = 1 << 28
+
+// markMidway adds the chain that sets markTurned. Connection tracking may begin only with the fence. If the next packet of an older
+// connection comes from its server, all that the container sends would count as a reply. Such a packet goes from a low to an ephemeral port.
+// In TCP it has no SYN. UDP has no such sign, so only privileged ports count, which clients do not use.
+func markMidway(b *nft.Batch) {
+	const firstUnprivileged = 1024
+	f := families[0] // these matches are the same for both
+	unknown := ctBits(unix.NFT_CMP_NEQ, expr.CtKeySTATE, expr.CtStateBitNEW)
+	privileged := nft.Seq(nft.Transport(0, 2, nft.R0), nft.Compare(unix.NFT_CMP_LT, nft.R0, nft.U16(firstUnprivileged)...))
+	mark := nft.Expr{
+		&expr.Ct{Key: expr.CtKeyMARK, Register: nft.R0},
+		&expr.Bitwise{SourceRegister: nft.R0, DestRegister: nft.R0, Len: 4, Mask: nft.Native32(^uint32(markTurned)), Xor: nft.Native32(markTurned)},
+		&expr.Ct{Key: expr.CtKeyMARK, Register: nft.R0, SourceRegister: true},
+	}
+	b.AddBaseChain("input", nft.Hook{Num: nft.Input, Priority: afterOwn})
+	b.Rule("input", unknown, f.tcpFlags(tcpSYN, false), f.ephemeral(true), mark)
+	b.Rule("input", unknown, nft.Proto(unix.IPPROTO_UDP), privileged, f.ephemeral(true), mark)
+}
 
 // addFenceRules appends rules to a chain. Those that allow return from it. It uses no sets of ranges, whose changes are not atomic.
 func addFenceRules(b *nft.Batch, chain string, rules []runtime.FenceRule) {
