@@ -45,15 +45,16 @@ type Group struct {
 
 // Term is one line of a group. It matches if all of its criteria do.
 type Term struct {
-	Names   []string       // globs; one must match one of the endpoint's names
-	Peers   []string       // globs of a peer's name or nickname
-	Clients []string       // globs of a WireGuard client's name, in lower case
-	Labels  []Label        // all must be present
-	Either  [][]Label      // one of each list must be present; has no syntax in Parse
-	Without []Label        // none may be present; has no syntax in Parse
-	Subnets []netip.Prefix // one must contain the address
-	hosts   bool           // the endpoint must be a host; has no syntax in Parse
-	claim   Claim          // unless zero, the endpoint's claim for LabelFrom; has no syntax in Parse
+	Names    []string       // globs; one must match one of the endpoint's names
+	Peers    []string       // globs of a peer's name or nickname
+	Clients  []string       // globs of a WireGuard client's name, in lower case
+	Labels   []Label        // all must be present
+	Either   [][]Label      // one of each list must be present; has no syntax in Parse
+	Without  []Label        // none may be present; has no syntax in Parse
+	Subnets  []netip.Prefix // one must contain the address
+	hosts    bool           // the endpoint must be a host; has no syntax in Parse
+	labelled bool           // the endpoint must not be Unlabelled; has no syntax in Parse
+	claim    Claim          // unless zero, the endpoint's claim for LabelFrom; has no syntax in Parse
 }
 
 // Label is a label key with a glob for its value. Parse uses "*" if no value is given.

@@ -26,19 +26,45 @@ func drawRules(t *rapid.T) string {
 	return b.String() + "default deny\n"
 }
 
+// drawClaims gives the endpoints random labels. It returns them, and their claims among those of absent containers.
+func drawClaims(t *rapid.T) (labelled []Endpoint, claims []Claim) {
+	peers := rapid.SampledFrom([]string{"*", "web-1", "web-*", "db,10.0.0.8", "10.0.0.0/30,fd00::2", "shop/web", "host:host1"})
+	service := rapid.SampledFrom([]string{"", "tcp", "tcp,udp 80", "udp 1-79,82", "icmp", "47"})
+	value := func() string {
+		text := "none"
+		for range rapid.IntRange(0, 4).Draw(t, "entries") {
+			text += ";" + peers.Draw(t, "peers") + " " + service.Draw(t, "service")
+		}
+		return text
+	}
+	for _, e := range endpoints {
+		if rapid.Bool().Draw(t, "labelled") {
+			e.Labels = map[string]string{LabelFrom: value()}
+			claims = append(claims, e.Claim(LabelFrom))
+		}
+		labelled = append(labelled, e)
+	}
+	for i := range rapid.SampledFrom([]int{0, 0, 20, 60}).Draw(t, "absent") { // so that the policy's rules begin anywhere in a word of the index
+		claims = append(claims, Claim{Service: fmt.Sprint("absent", i), Value: value()})
+	}
+	return labelled, claims
+}
+
 // plainly makes a filter search its rules linearly.
 func plainly(f *Filter) *Filter {
 	f.index = nil
 	return f
 }
 
-// The index finds the same rule as a linear search, also after incremental changes of members.
+// The index finds the same rule as a linear search and as Decide, also with labels and after incremental changes of members.
 func TestIndexAgreesWithSearch(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		doc, err := Parse(drawRules(rt))
 		if err != nil {
 			rt.Fatal(err)
 		}
+		endpoints, claims := drawClaims(rt)
+		doc = doc.WithClaims(claims)
 		m := NewMembers(doc)
 		for _, e := range endpoints {
 			m.Put(e)
@@ -64,6 +90,10 @@ func TestIndexAgreesWithSearch(t *testing.T) {
 			}
 			if got, want := f.decide(&packet), plain.decide(&packet); got != want && (got == nil || want == nil || got.Rule != want.Rule) {
 				rt.Fatalf("%+v: %+v, want %+v", packet, got, want)
+			}
+			rule := m.Decide(packet.src, packet.dst, packet.proto, packet.dport).Rule
+			if got := f.decide(&packet); (got == nil) != (rule < 0) || got != nil && got != &f.rules[rule] {
+				rt.Fatalf("%+v: %+v, want rule %d", packet, got, rule)
 			}
 		}
 	})

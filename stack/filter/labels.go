@@ -38,7 +38,7 @@ func CheckLabels(labels map[string]string) error {
 		switch rest, ours := strings.CutPrefix(letters.Replace(strings.ToLower(key)), "weave"); {
 		case key == LabelFrom || key == LabelOut:
 			_, err = parseLabel(key, labels[key], "")
-		case ours && spelling.Closest(rest, []string{"allowfrom", "allowout"}) != "":
+		case ours && resemblesLabel(rest):
 			err = fmt.Errorf("weave knows %s and %s", LabelFrom, LabelOut)
 		}
 		if err != nil {
@@ -46,6 +46,14 @@ func CheckLabels(labels map[string]string) error {
 		}
 	}
 	return nil
+}
+
+// resemblesLabel reports whether the letters of a key after "weave" were probably meant for LabelFrom or LabelOut.
+func resemblesLabel(letters string) bool {
+	if strings.HasPrefix(letters, "allow") {
+		return !strings.HasPrefix(letters, "allowad") // weave.allow-addresses
+	}
+	return spelling.Closest(letters, []string{"allowfrom", "allowout"}) != ""
 }
 
 // parseLabel parses the value of LabelFrom or LabelOut, for a container in a project:
@@ -85,7 +93,7 @@ func parseEntry(key, text, project string) (e entry, err error) {
 	for _, peer := range peers {
 		terms, err := parsePeer(key, peer, project)
 		if err != nil {
-			return e, fmt.Errorf("%w%s", err, hint(peer))
+			return e, fmt.Errorf("%w%s", err, peerHint(peer))
 		}
 		e.peers.Terms = append(e.peers.Terms, terms...)
 	}
@@ -97,6 +105,17 @@ func parseEntry(key, text, project string) (e entry, err error) {
 	return e, nil
 }
 
+// peerHint is like hint for a peer in a label, which has no statements and no comments.
+func peerHint(peer string) string {
+	if strings.ContainsAny(spelling.Plain(peer), `"'`) {
+		return "; remove the quotes, which have become part of the value"
+	}
+	if why := spelling.Lookalike(peer); why != "" {
+		return "; " + why
+	}
+	return ""
+}
+
 // everywhere holds all addresses.
 var everywhere = []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}
 
@@ -104,13 +123,15 @@ var everywhere = []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustPa
 func parsePeer(key, text, project string) ([]Term, error) {
 	kind, name, _ := strings.Cut(text, ":")
 	first, service, qualified := strings.Cut(text, "/")
+	numeric := strings.Trim(first, "0123456789.*") == ""
+	dots := strings.Count(first, ".")
 	subnet, err := parseSubnet(text)
 	switch {
 	case text == "*":
 		return []Term{{Subnets: everywhere}}, nil
 	case err == nil:
 		return []Term{{Subnets: []netip.Prefix{subnet}}}, nil
-	case strings.Trim(first, "0123456789.") == "" && strings.Contains(first, "."), strings.Count(text, ":") > 1:
+	case numeric && (dots > 1 || dots == 1 && qualified), strings.Count(text, ":") > 1: // a service may be named 1.0
 		return nil, err
 	case key == LabelOut:
 		return nil, fmt.Errorf("%q is no address or subnet; names cannot be used, as in '203.0.113.0/24 tcp 443'", text)
@@ -124,6 +145,8 @@ func parsePeer(key, text, project string) ([]Term, error) {
 		return nil, fmt.Errorf("%q is no peer; write SERVICE, PROJECT/SERVICE, client:NAME, host:NAME, a subnet or *, as in 'web tcp 5432'", text)
 	}
 	loose := Term{Names: []string{text}, Peers: []string{"*"}, Without: []Label{{LabelProject, "*"}, {HostLabel, "*"}}} // a client has no peer
+	// An Unlabelled endpoint may turn out to be of another project.
+	loose.labelled = true
 	if project == "" {
 		return []Term{loose}, nil
 	}

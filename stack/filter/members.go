@@ -304,7 +304,7 @@ func (m *Members) refresh(a netip.Addr, out []Change) []Change {
 
 // Matches reports whether an endpoint with address a meets all criteria of the term.
 func (t *Term) Matches(e *Endpoint, a netip.Addr) bool {
-	if t.hosts && !e.Host || t.claim.Value != "" && t.claim != e.claim {
+	if t.hosts && !e.Host || t.labelled && e.Unlabelled() || t.claim.Value != "" && t.claim != e.claim {
 		return false
 	}
 	if len(t.Names) > 0 && !anyGlob(t.Names, e.Names...) && !anyGlob(t.Names, e.composeServices()...) {
