@@ -68,12 +68,26 @@ func (w *walker) walk(parts []PolicyPart) int {
 	return -1
 }
 
-// first tries all rules.
+// follow returns the rule that decides by a plan, or -1.
+func (w *walker) follow(plan PolicyPlan) int {
+	if r := w.walk(plan.Claims); r >= 0 && !w.policy.Rules[r].Allow {
+		return r
+	}
+	return w.walk(plan.Parts)
+}
+
+// first tries all rules. Of those from labels, only the first match counts, and only if it denies.
 func (w *walker) first() int {
-	for i := range w.policy.Rules {
-		if w.matches(i) {
+	passed := false
+	for i, r := range w.policy.Rules {
+		claimed := i < w.policy.Claimed
+		if !w.matches(i) || claimed && passed {
+			continue
+		}
+		if !claimed || !r.Allow {
 			return i
 		}
+		passed = true
 	}
 	return -1
 }
@@ -105,6 +119,7 @@ func drawPolicy(t *rapid.T) *Policy {
 		}
 		p.Rules = append(p.Rules, r)
 	}
+	p.Claimed = len(p.Rules) * rapid.SampledFrom([]int{0, 0, 1, 2, 3, 4}).Draw(t, "quarters from labels") / 4
 	return p
 }
 
@@ -112,6 +127,7 @@ func TestPlanFindsTheFirstMatch(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := &walker{policy: drawPolicy(rt)}
 		w.plan = PlanPolicy(w.policy)
+		plain := PlainPlan(w.policy)
 		for range 60 {
 			w.look = look{
 				from: planAddr(rapid.IntRange(0, 45).Draw(rt, "src")), to: planAddr(rapid.IntRange(0, 45).Draw(rt, "dst")),
@@ -120,8 +136,10 @@ func TestPlanFindsTheFirstMatch(t *testing.T) {
 			if HasPorts(w.look.proto) {
 				w.look.port = uint16(rapid.SampledFrom([]int{0, 1, 2, 30, 31, 200, 399, 400, 65535}).Draw(rt, "dport"))
 			}
-			if got, want := w.walk(w.plan.Parts), w.first(); got != want {
-				rt.Fatalf("%v: rule %d, want %d; plan %+v", w.look, got, want, w.plan)
+			for _, plan := range []PolicyPlan{w.plan, plain} {
+				if got, want := w.follow(plan), w.first(); got != want {
+					rt.Fatalf("%v: rule %d, want %d; plan %+v", w.look, got, want, plan)
+				}
 			}
 			rule, allowed := w.first(), w.policy.Allow
 			if rule >= 0 {

@@ -272,15 +272,93 @@ func manyRules(n int, service string) string {
 	return b.String()
 }
 
+// A kernelCase is a policy, with the labels weave.allow-from of the two ends.
+type kernelCase struct {
+	text    string // "" for no policy
+	web, db string // "" for no label
+	others  int    // further labelled services
+}
+
+// document returns the case's rules, and gives the two ends their labels.
+func (c kernelCase) document(t *testing.T, ends []filter.Endpoint) (doc *filter.Document) {
+	t.Helper()
+	if c.text != "" {
+		var err error
+		if doc, err = filter.Parse(c.text); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var claims []filter.Claim
+	for i, value := range []string{c.web, c.db} {
+		ends[i].Labels = nil
+		if value != "" {
+			ends[i].Labels = map[string]string{filter.LabelFrom: value, "app": ends[i].ID}
+			claims = append(claims, ends[i].Claim(filter.LabelFrom))
+		}
+	}
+	for i := range c.others { // half of them sort before the ends; those on port 80 fill a leaf, which then needs a further level of chains
+		value := fmt.Sprintf("web,x%d tcp 80; 10.1.%d.0/24,fd01:%d::/64 tcp,udp %d", i, i, i, 2000+i)
+		claims = append(claims, filter.Claim{Service: fmt.Sprint([]string{"A", "z"}[i%2], i), Value: value})
+	}
+	return doc.WithClaims(claims)
+}
+
+// deepRules returns n rules with the deepest plan: leaves by port, with runs by address inside them.
+func deepRules(n int) string {
+	var b strings.Builder
+	b.WriteString("group w name web\n")
+	for i := range n - 2 {
+		fmt.Fprintf(&b, "deny %s -> * tcp %d\n", []string{fmt.Sprintf("10.2.%d.%d", i/250, i%250), fmt.Sprintf("fd02::%d", i)}[i%2], 80+i%80)
+	}
+	return b.String() + "deny w -> * tcp 81\nallow * -> * tcp 80\n"
+}
+
+// deepLabel returns a label whose rules have the deepest plan, and end with some entries.
+func deepLabel(last string) string {
+	var b strings.Builder
+	for i := range 60 {
+		fmt.Fprintf(&b, "x%d tcp %d; ", i, 80+i/40*1000)
+	}
+	return b.String() + last
+}
+
+var plainCases = []kernelCase{
+	{text: "group w name web\ngroup d name db\nallow w -> d tcp,udp 80\nallow w -> d icmp\ndefault deny\n"},
+	{text: "group w name web\ngroup d name db\nallow w -> d tcp 80-81\nallow d -> w 47\ndefault deny\n"},
+	{text: "group w name web\ndeny w -> * tcp 80\ndeny 10.0.0.2,fd00::2 -> w icmp,udp\ndefault allow\n"},
+	{text: "default deny\n"},
+	{text: "allow 10.0.0.0/31,10.9.0.0/16,10.11.0.0/16,10.13.0.0/16,10.15.0.0/16,fd00::/127 -> 10.0.0.2,fd00::2\ndefault deny\n"},
+	{text: "allow * -> * sctp\nallow * -> * icmp\ndeny * -> * tcp 80\ndefault allow\n"},
+	{text: manyRules(60, "") + "default deny\n"},
+	{text: "deny d -> w tcp 80\n" + manyRules(60, "") + "default deny\n"}, // differs by one rule
+	{text: manyRules(60, "") + manyRules(61, " tcp") + "default allow\n"},
+	{text: filter.Audited("group w name web\nallow w -> * tcp,udp 80\ndefault deny\n")},
+	{text: "group w name web\nallow w -> * tcp,udp 80\ndefault deny\n"},
+}
+
+// labelledCases follow each other so that labels come, change and go, with and without a policy.
+var labelledCases = []kernelCase{
+	{db: "web tcp,udp 80; web icmp"},
+	{web: "db,host:* tcp 81; fd00::2 udp", db: "10.0.0.0/31"},
+	{text: "group w name web\nallow w -> * tcp,udp 80\nallow * -> w\ndefault deny\n", web: "other; db icmp,udp", db: "web tcp; * 47"},
+	{text: filter.Audited("default deny\n"), web: "none", db: "*"},
+	{text: manyRules(60, "") + "default allow\n", db: deepLabel("web tcp 80"), others: 3},
+	{text: "deny * -> * udp\ndefault allow\n"},
+}
+
+// largestCase has as many jumps and gotos in a row as a policy can have. nftables allows 16.
+var largestCase = kernelCase{text: deepRules(4000) + "default allow\n", web: deepLabel("db tcp 80"), db: deepLabel("web tcp 80-81"), others: 198}
+
 // The nftables rules and filter.Filter give the same verdicts on the same sequence of frames, and count the same traffic and denials.
 func TestKernelAgreesWithFilter(t *testing.T) {
 	drawn, _ := strconv.ParseUint(os.Getenv("RAPID_SEED"), 10, 64) // 0 if unset
 	for _, seed := range []uint64{drawn, 1815630875619932307} {    // the second yields a fragmented DHCP reply
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { kernelAgrees(t, seed) })
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { kernelAgrees(t, seed, plainCases) })
 	}
+	t.Run("labels", func(t *testing.T) { kernelAgrees(t, drawn, append(labelledCases, largestCase)) })
 }
 
-func kernelAgrees(t *testing.T, seed uint64) {
+func kernelAgrees(t *testing.T, seed uint64, cases []kernelCase) {
 	h := openBridge(t, netlink.Config{})
 	ends := []*kernelEnd{openEnd(t, h, "10.0.0.1/24"), openEnd(t, h, "10.0.0.2/24")}
 	endpoints := []filter.Endpoint{
@@ -291,23 +369,9 @@ func kernelAgrees(t *testing.T, seed uint64) {
 	flows, counts := filter.NewFlows(maphash.MakeSeed()), filter.NewCounts()
 	flows.Begin(0)
 	number, passed := 0, 0
-	for _, text := range []string{
-		"group w name web\ngroup d name db\nallow w -> d tcp,udp 80\nallow w -> d icmp\ndefault deny\n",
-		"group w name web\ngroup d name db\nallow w -> d tcp 80-81\nallow d -> w 47\ndefault deny\n",
-		"group w name web\ndeny w -> * tcp 80\ndeny 10.0.0.2,fd00::2 -> w icmp,udp\ndefault allow\n",
-		"default deny\n",
-		"allow 10.0.0.0/31,10.9.0.0/16,10.11.0.0/16,10.13.0.0/16,10.15.0.0/16,fd00::/127 -> 10.0.0.2,fd00::2\ndefault deny\n",
-		"allow * -> * sctp\nallow * -> * icmp\ndeny * -> * tcp 80\ndefault allow\n",
-		manyRules(60, "") + "default deny\n",
-		"deny d -> w tcp 80\n" + manyRules(60, "") + "default deny\n", // differs by one rule
-		manyRules(60, "") + manyRules(61, " tcp") + "default allow\n",
-		filter.Audited("group w name web\nallow w -> * tcp,udp 80\ndefault deny\n"),
-		"group w name web\nallow w -> * tcp,udp 80\ndefault deny\n",
-	} {
-		doc, err := filter.Parse(text)
-		if err != nil {
-			t.Fatal(err)
-		}
+	for _, c := range cases {
+		doc := c.document(t, endpoints)
+		text := fmt.Sprintf("%.2000s\nwith the labels %q and %q\n", c.text, c.web, c.db)
 		members := filter.NewMembers(doc)
 		for _, e := range endpoints {
 			members.Put(e)

@@ -20,6 +20,24 @@ func (n *network) host(peer, nickname string) api.FlowEnd {
 	return n.add(filter.Endpoint{Peer: peer, Nickname: nickname, Host: true, Labels: map[string]string{filter.HostLabel: nickname}})
 }
 
+// readableLabels calls Labels, and fails the test if weave would refuse a container with one of them.
+func readableLabels(t *testing.T, project string, seen []api.SeenFlow, known []api.KnownEnd, comments []string) (string, []string, error) {
+	t.Helper()
+	text, warnings, err := Labels(project, seen, known, comments)
+	var file struct {
+		Services map[string]struct{ Labels map[string]string }
+	}
+	if err := yaml.Unmarshal([]byte(text), &file); err != nil || len(file.Services) == 0 {
+		t.Errorf("no services in\n%s%v", text, err)
+	}
+	for _, service := range file.Services {
+		if err := filter.CheckLabels(service.Labels); err != nil {
+			t.Error(err)
+		}
+	}
+	return text, warnings, err
+}
+
 func TestLabels(t *testing.T) {
 	var n network
 	web := n.replica("shop", "web")
@@ -29,7 +47,7 @@ func TestLabels(t *testing.T) {
 	backup := n.container("backup", "app", "tools")
 	twin := n.host("00:02", "twin")
 	n.host("00:03", "twin")
-	got, warnings, err := Labels("shop", []api.SeenFlow{
+	got, warnings, err := readableLabels(t, "shop", []api.SeenFlow{
 		flow(web, db, "tcp", 5432),
 		flow(n.replica("shop", "web"), db, "tcp", 5432),
 		flow(backup, db, "tcp", 5432),
@@ -81,7 +99,7 @@ func TestLabelsKeepNamesAsText(t *testing.T) {
 	for _, name := range []string{"no", "on", "y", "true", "null", "1", "010", "0x1f", "1.0", "1e3", "1_000", ".inf", "2027-01-10", "-", "---"} {
 		var n network
 		e := n.replica("shop", name)
-		text, _, err := Labels("shop", []api.SeenFlow{flow(e, e, "47", 0)}, flows.KnownEnds(n.owners, ""), nil)
+		text, _, err := readableLabels(t, "shop", []api.SeenFlow{flow(e, e, "47", 0)}, flows.KnownEnds(n.owners, ""), nil)
 		var file struct {
 			Services map[any]map[string]map[string]any
 		}

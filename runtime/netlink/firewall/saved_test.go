@@ -35,7 +35,7 @@ func command(t *testing.T, ns *netns.NS, input string, args ...string) string {
 	return out.String()
 }
 
-// The tables of guards, pods, flows, Docker and Swarm load from a saved ruleset. A copy is not taken for the original.
+// The tables of guards, pods, labels, flows, Docker and Swarm load from a saved ruleset. A copy is not taken for the original.
 func TestSavedTables(t *testing.T) {
 	fw := host(t)
 	fw.ObserveAfterNAT()
@@ -53,9 +53,13 @@ func TestSavedTables(t *testing.T) {
 		Audit: true, Sides: []runtime.Side{subnets}, Members: [][]netip.Addr{{v4.Addr(), v6.Addr()}},
 		Rules: []runtime.PolicyRule{{Text: "deny", Protos: []uint8{1, 47, 132}}},
 	}
+	labelled := probePolicy()
+	labelled.Rules = slices.Concat(labelled.Rules, []runtime.PolicyRule{{Text: "the others", To: 1}}, labelled.Rules)
+	labelled.Claimed = len(labelled.Rules)/2 + 1
 	guarded := runtime.Attachment{Guarded: true, MAC: runtime.MAC{2, 0, 0, 0, 0, 1}, Addresses: []netip.Prefix{v4, v6}}
 	guarded.Allowed, _ = runtime.AllowedBy(map[string]string{runtime.LabelAllow: "10.47.0.100 192.168.7.0/24 128.0.0.0/2 fd00:7::100 2001:db8::/35"})
 	must(t, errors.Join(err, ProbePolicies(fw), fw.SetPodPolicy("egress", audit), fw.GuardAll([]runtime.Attachment{guarded}),
+		fw.SetPolicy(labelled), SetFence(fw.ns, fullFence()),
 		fw.Forward([]runtime.Forwarding{{Proto: "tcp", At: long, Targets: []netip.AddrPort{long, long}}}),
 		ProbeDockerNames(fw),
 		SetVirtual(fw.ns, []runtime.VirtualService{{Address: v4.Addr(), Targets: []netip.Addr{v4.Addr(), v4.Addr().Next()}}}),
@@ -67,7 +71,12 @@ func TestSavedTables(t *testing.T) {
 	if !strings.Contains(saved, `"`+guarded.Target.HostPort()+`" : jump`) {
 		t.Error("the saved ruleset guards no port")
 	}
-	command(t, namespace(t), saved, "-f", "-")
+	loaded := namespace(t)
+	command(t, loaded, saved, "-f", "-")
+	fence := func(ns *netns.NS) string { return command(t, ns, "", "list", "table", "inet", fenceTable.Name) }
+	if diff := cmp.Diff(fence(fw.ns), fence(loaded)); diff != "" {
+		t.Errorf("the fence changes when it is loaded (-saved +loaded):\n%s", diff)
+	}
 	checkNames(t, fw, saved)
 	checkUnsaved(t, saved)
 	guards := fw.guardTable().Batch()
@@ -87,6 +96,20 @@ func TestSavedTables(t *testing.T) {
 		must(t, fw.RepairRules())
 		intact(true)
 	}
+}
+
+// fullFence returns a fence with every form of rule.
+func fullFence() runtime.Fence {
+	var nets []netip.Prefix
+	for _, text := range []string{"10.32.0.0/12", "fd00:1::/64", "203.0.113.7/32", "255.0.0.0/8", "2001:db8::/35", "0.0.0.0/0", "::/0"} {
+		nets = append(nets, netip.MustParsePrefix(text))
+	}
+	rules := []runtime.FenceRule{
+		{Allow: true, To: nets[:5], Protos: []uint8{6, 17, 132}, Ports: []runtime.PortRange{{First: 443, Last: 443}, {First: 8000, Last: 8100}}},
+		{To: nets[2:5], Protos: []uint8{1, 47}},
+		{To: nets[5:]},
+	}
+	return runtime.Fence{Inside: nets[:2], Links: []string{"ethwe", "eth1"}, Label: rules, Policy: rules}
 }
 
 // checkNames checks that each table can be listed by its name, and that no name is a keyword of nft 0.9.8.
