@@ -23,13 +23,19 @@ import (
 	"weave.example/weave/netns-tests/lab"
 )
 
-// A figure is a talker as the model sees it: a container, a host, or a container in another bridge of a host.
+// A figure is a talker as the model sees it: a container, a host, a container in another bridge of a host, or the world outside.
 type figure struct {
 	talker
 	host            int
 	name, alias     string
 	labels          map[string]string
 	isHost, outside bool
+	place           int
+	addr            netip.Addr
+	project         string
+	service         string     // in its project
+	accepts         modelLabel // weave.allow-from
+	reaches         modelLabel // weave.allow-out
 	born            time.Duration
 	remove          func() // of a container
 }
@@ -46,7 +52,8 @@ var modelGroups = []struct {
 	{"second", "peer host2", func(f *figure) bool { return f.host == 1 }},
 }
 
-// modelRule is a rule between two of modelGroups; -1 stands for *. Without a protocol it is for all ports, and otherwise for talkPort.
+// modelRule is a rule between two of modelGroups; -1 stands for *, and the numbers after them for modelNets. Without a protocol it is for
+// all ports, and otherwise for talkPort.
 type modelRule struct {
 	allow    bool
 	from, to int
@@ -61,15 +68,31 @@ type modelPolicy struct {
 	since, until time.Duration
 }
 
-// allows reports whether a flow may begin. serving says that it goes to talkPort.
+// allows reports whether the policy and the labels let a flow begin. serving says that it goes to talkPort.
 func (p *modelPolicy) allows(from, to *figure, proto string, serving bool) bool {
-	in := func(group int, f *figure) bool { return group < 0 || modelGroups[group].has(f) }
+	addr, label, peer := to.addr, to.accepts, from
+	if to.isWorld() {
+		addr, label = worldAddr(from.place), from.reaches
+		peer = &figure{addr: addr}
+	}
+	if from.isWorld() { // as to a published port
+		return true
+	}
+	if !label.allows(to.project, peer, proto, serving) {
+		return false
+	}
 	for _, r := range p.rules {
-		if in(r.from, from) && in(r.to, to) && (r.proto == "" || r.proto == proto && serving) {
+		var toward bool
+		if r.to >= len(modelGroups) {
+			toward = netip.MustParsePrefix(modelNets[r.to-len(modelGroups)]).Contains(addr)
+		} else {
+			toward = !to.isWorld() && (r.to < 0 || modelGroups[r.to].has(to))
+		}
+		if toward && (r.from < 0 || modelGroups[r.from].has(from)) && (r.proto == "" || r.proto == proto && serving) {
 			return r.allow
 		}
 	}
-	return !p.deny
+	return !p.deny || to.isWorld()
 }
 
 // randomPolicy returns a few rules. They may follow many that match nothing, which take the kernel time to load.
@@ -86,10 +109,17 @@ func randomPolicy(rng *rand.Rand) *modelPolicy {
 		if group < 0 {
 			return "*"
 		}
+		if group >= len(modelGroups) {
+			return modelNets[group-len(modelGroups)]
+		}
 		return modelGroups[group].name
 	}
-	for range 2 + rng.IntN(3) {
+	for range 2 + rng.IntN(5) {
 		r := modelRule{p.deny == (rng.IntN(5) > 0), rng.IntN(len(modelGroups)+1) - 1, rng.IntN(len(modelGroups)+1) - 1, []string{"", "tcp", "udp"}[rng.IntN(3)]}
+		if rng.IntN(3) == 0 {
+			r.allow = rng.IntN(3) == 0
+			r.to = len(modelGroups) + rng.IntN(len(modelNets))
+		}
 		p.text += fmt.Sprintf("%s %s -> %s", verb[r.allow], side(r.from), side(r.to))
 		if r.proto != "" {
 			p.text += fmt.Sprint(" ", r.proto, " ", talkPort)
@@ -119,6 +149,7 @@ type model struct {
 	began  time.Time
 	hosts  []*modelHost
 	places [4]*figure // by address; a container's successor gets the same
+	world  *figure
 
 	mu       sync.Mutex
 	figures  []*figure
@@ -131,14 +162,23 @@ type model struct {
 func placeAddr(i int) netip.Addr { return netip.AddrFrom4([4]byte{10, 9, 0, byte(10 + i)}) }
 func hostAddr(i int) netip.Addr  { return netip.AddrFrom4([4]byte{10, 9, 0, byte(1 + i)}) }
 
-// enter starts a figure's traffic to all containers and hosts.
+// enter starts a figure's traffic to all containers and hosts, and for a container also to the world.
 func (m *model) enter(f *figure, ns *lab.NS, own netip.Addr) {
+	f.addr = own
+	targets := []netip.Addr{hostAddr(0), hostAddr(1), placeAddr(0), placeAddr(1), placeAddr(2), placeAddr(3)}
+	if f.labels != nil {
+		targets = append(targets, worldAddr(f.place))
+	}
+	m.start(f, ns, slices.DeleteFunc(targets, func(a netip.Addr) bool { return a == own }))
+}
+
+// start numbers a figure, and starts its traffic.
+func (m *model) start(f *figure, ns *lab.NS, targets []netip.Addr) {
 	m.mu.Lock()
 	f.number, f.ns, f.began, f.see, f.born = len(m.figures), ns, m.began, m.see, time.Since(m.began)
 	m.figures = append(m.figures, f)
 	m.mu.Unlock()
-	targets := []netip.Addr{hostAddr(0), hostAddr(1), placeAddr(0), placeAddr(1), placeAddr(2), placeAddr(3)}
-	f.talk(m.t, slices.DeleteFunc(targets, func(a netip.Addr) bool { return a == own }))
+	f.talk(m.t, targets)
 }
 
 // see judges a packet by every policy that may have applied while it was under way.
@@ -157,11 +197,14 @@ func (m *model) see(s sighting) {
 		return p.since <= s.at && s.sent <= p.until &&
 			(p.allows(client, server, s.proto, true) || s.reply && s.proto == "udp" && p.allows(server, client, s.proto, false))
 	}
+	if s.reply && server.isWorld() { // only what a container sends to the outside is filtered
+		return
+	}
 	if !client.outside && slices.ContainsFunc(m.policies, allowed) {
 		return
 	}
 	describe := func(f *figure) string {
-		return fmt.Sprintf("%s (host%d, alias %q, trust=%s, %d labels, %v old)", f.name, f.host+1, f.alias, f.labels["trust"], len(f.labels), (s.sent - f.born).Round(time.Millisecond))
+		return fmt.Sprintf("%v, %v old,", f, (s.sent - f.born).Round(time.Millisecond))
 	}
 	last := m.policies[len(m.policies)-1]
 	m.wrong[kind] = fmt.Sprintf("%s, reply %v, from %s to %s passes %v after the start of policy %d, which has %+v and denies by default: %v",
@@ -171,7 +214,7 @@ func (m *model) see(s sighting) {
 // awaitAllowed waits until everything that the policy allows has passed again, in both directions.
 func (m *model) awaitAllowed() {
 	m.t.Helper()
-	present, now := slices.Clone(m.places[:]), time.Since(m.began)
+	present, now := append(slices.Clone(m.places[:]), m.world), time.Since(m.began)
 	for _, h := range m.hosts {
 		if h.exposed && h.self != nil {
 			present = append(present, h.self)
@@ -185,8 +228,11 @@ func (m *model) awaitAllowed() {
 			for _, b := range present {
 				for _, proto := range []string{"tcp", "udp"} {
 					there, back := sighting{proto: proto, from: a.number, to: b.number}, sighting{proto: proto, from: b.number, to: a.number, reply: true}
-					if a != b && p.allows(a, b, proto, true) && min(m.latest[there], m.latest[back]) < now+talkEcho {
-						return fmt.Errorf("%s from %s to %s does not pass under\n%s", proto, a.name, b.name, p.text)
+					linked := a != b && !(a.isWorld() && b.isHost) && !(a.isHost && b.isWorld())
+					// A container's first rules for the outside may take a reply to an older UDP client for the start of a flow.
+					doubtful := a.isWorld() && b.reaches == nil && proto == "udp"
+					if linked && !doubtful && p.allows(a, b, proto, true) && min(m.latest[there], m.latest[back]) < now+talkEcho {
+						return fmt.Errorf("%s from %v to %v does not pass under %+v, denying by default: %v", proto, a, b, p.rules, p.deny)
 					}
 				}
 			}
@@ -228,7 +274,8 @@ func (h *modelHost) hook(f *figure, pid int, status string) error {
 	return nil
 }
 
-// replace starts random containers in some places, all at once. They send before they have an interface.
+// replace starts random containers in some places, all at once. They send before they have an interface. Their way to the world opens when
+// the hook returns, which is when an engine runs the program.
 func (m *model) replace(places ...int) {
 	m.t.Helper()
 	var starts []func() error
@@ -236,20 +283,28 @@ func (m *model) replace(places ...int) {
 		if old := m.places[i]; old != nil {
 			old.remove()
 		}
-		f := &figure{host: m.rng.IntN(2), alias: []string{"data", "other"}[m.rng.IntN(2)]}
+		f := &figure{place: i, host: m.rng.IntN(2), alias: []string{"data", "other"}[m.rng.IntN(2)]}
 		f.name = fmt.Sprint([]string{"web-", "job-"}[m.rng.IntN(2)], len(m.figures))
 		f.labels = map[string]string{"weave.cidr": placeAddr(i).String() + "/24", "weave.name": f.alias, "trust": []string{"no", "yes"}[m.rng.IntN(2)]}
 		for n := range 70 * m.rng.IntN(2) {
 			f.labels[fmt.Sprint("proxy.http.routers.", n)] = "true"
 		}
+		f.drawLabels(m.rng)
 		h := m.hosts[f.host]
 		ns, pid, process := h.create()
 		m.enter(f, ns, placeAddr(i))
+		m.link(f)
 		f.remove = func() {
 			f.end()
-			must(m.t, process.Close(), h.hook(f, 0, "stopped"))
+			must(m.t, m.unlink(f), process.Close(), h.hook(f, 0, "stopped"))
 		}
-		m.places[i], starts = f, append(starts, func() error { return h.hook(f, pid, "creating") })
+		m.places[i] = f
+		starts = append(starts, func() error {
+			if err := h.hook(f, pid, "creating"); err != nil {
+				return err
+			}
+			return ns.AddAddr(worldLink, publishedAddr(i).String()+"/30")
+		})
 	}
 	failures := make(chan error)
 	for _, start := range starts {
@@ -266,7 +321,7 @@ func (m *model) step() {
 	number := m.rng.IntN(len(m.hosts))
 	h := m.hosts[number]
 	switch n, last := m.rng.IntN(11), m.policies[len(m.policies)-1]; {
-	case n < 4 || last.text == "":
+	case n < 4 || last.text == "" && n%2 == 0:
 		p := randomPolicy(m.rng)
 		m.apply(*p, func() lab.Result { return h.policy(p.text) })
 	case n == 4:
@@ -307,8 +362,8 @@ func (m *model) addUser(u *lab.User) {
 	}})
 }
 
-// While policies change, containers are replaced and hosts are exposed, a packet arrives only if the policy allows it for what its ends
-// really are. Everything that is allowed arrives.
+// While policies change, containers are replaced and hosts are exposed, a packet arrives only if the policy and the labels allow it for
+// what its ends really are. Everything that is allowed arrives.
 func TestPolicyAgreesWithModel(t *testing.T) {
 	area.In(t, area.Long)                                         // not in parallel: its hundreds of goroutines would starve those of other tests
 	seed, _ := strconv.ParseUint(os.Getenv("RAPID_SEED"), 10, 64) // 0 if unset
@@ -339,6 +394,7 @@ func TestPolicyAgreesWithModel(t *testing.T) {
 					t.Error(text)
 				}
 			}()
+			m.addWorld(l.Hosts[0])
 			m.replace(0, 1, 2, 3)
 			for range 30 {
 				m.awaitAllowed()
