@@ -1,9 +1,12 @@
 package netnstests
 
 import (
+	"errors"
 	"fmt"
+	"net"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -162,4 +165,48 @@ func TestPolicyInNetworksOfEarlierRelease(t *testing.T) {
 	must(t, <-passed)
 	pings(t, p.from, p.server(1), soon)
 	must(t, p.denied(2))
+}
+
+// A user's daemon puts 4,000 rules for outside addresses into a namespace, although neither its sockets nor the kernel's take them at once.
+func TestManyRulesForTheOutside(t *testing.T) {
+	area.In(t, area.Long)
+	t.Parallel()
+	n := newClientNet(t, "user")
+	g := n.gates[0]
+	var text strings.Builder
+	for i := range 4000 {
+		fmt.Fprintf(&text, "deny * -> 198.18.%d.%d udp %d\n", i/100, i%100*2, max(2000, i)) // the first half makes one set
+	}
+	good(t, g.user.Policy(text.String()+"default deny\n"))
+	late, _ := g.attach(t)
+	check := func(want map[string]error) {
+		t.Helper()
+		for _, ns := range []*lab.NS{n.parties[g.web].ns, late} {
+			for to, want := range want {
+				if err := sendsOut(ns, to); !errors.Is(err, want) {
+					t.Errorf("a datagram to %s: got %v, want %v", to, err, want)
+				}
+			}
+		}
+	}
+	for _, ns := range []*lab.NS{n.parties[g.web].ns, late} {
+		system(t, ns, "ip", "link", "add", "out", "up", "type", "veth", "peer", "name", "far")
+		system(t, ns, "ip", "address", "add", "198.18.255.1/16", "dev", "out")
+	}
+	check(map[string]error{"198.18.0.2:2000": syscall.EPERM, "198.18.0.3:2000": nil, "198.18.39.198:3999": syscall.EPERM, "198.18.39.198:2000": nil})
+	g.does(t, "policy", "clear")
+	check(map[string]error{"198.18.0.2:2000": nil})
+}
+
+// sendsOut sends a datagram from a namespace, and returns the kernel's refusal.
+func sendsOut(ns *lab.NS, to string) error {
+	return ns.Do(func() error {
+		conn, err := net.Dial("udp", to)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		_, err = conn.Write([]byte("x"))
+		return err
+	})
 }

@@ -17,7 +17,7 @@ const crashLines = 40
 // the container's network after it. scripts/systemd-hosts.sh has the same marks. A regular expression would take minutes for large logs.
 func beginsCrash(line string) bool {
 	_, refused, _ := strings.Cut(line, "refused a request of dockerd")
-	labelled := strings.Contains(refused, "as its labels ask") // the driver does that only before Docker 29
+	labelled := strings.Contains(refused, "as its labels ask") // such a container must not start at any price
 	return strings.Contains(refused, "NetworkDriver.Join") && !labelled ||
 		slices.ContainsFunc([]string{"DATA RACE", "panic:", "fatal error:"}, func(mark string) bool { return strings.Contains(line, mark) })
 }

@@ -134,30 +134,21 @@ func (e *Engine) Joiners(ctx context.Context, ids ...string) (all []runtime.Cont
 
 // Preview returns the container of a network's endpoint, with only its ID, name, engine and labels. Unlike Inspect, it does not wait for the end of
 // the container's start. Docker names an endpoint after its container.
-func (e *Engine) Preview(ctx context.Context, network, endpoint string) (runtime.Container, error) {
-	var name string
-	err := e.Call(ctx, "find the container of endpoint "+endpoint, func(ctx context.Context, api *client.Client) error {
+func (e *Engine) Preview(ctx context.Context, network, endpoint string) (c runtime.Container, err error) {
+	err = e.Call(ctx, "find the container of endpoint "+endpoint, func(ctx context.Context, api *client.Client) error {
 		net, err := api.NetworkInspect(ctx, network, client.NetworkInspectOptions{})
+		if err != nil {
+			return err
+		}
 		for _, one := range net.Network.Containers {
 			if one.EndpointID == endpoint {
-				name = one.Name
+				c.Name = one.Name
 			}
 		}
-		return err
-	})
-	if err != nil {
-		return runtime.Container{}, err
-	}
-	return e.Named(ctx, name)
-}
-
-// Named is like Preview for the container with a name.
-func (e *Engine) Named(ctx context.Context, name string) (c runtime.Container, err error) {
-	err = e.Call(ctx, "find the container "+name, func(ctx context.Context, api *client.Client) error {
-		found, err := api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("name", "^/"+regexp.QuoteMeta(name)+"$")})
+		found, err := api.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: client.Filters{}.Add("name", "^/"+regexp.QuoteMeta(c.Name)+"$")})
 		for _, item := range found.Items {
-			if slices.Contains(item.Names, "/"+name) {
-				c = runtime.Container{ID: item.ID, Name: name, Engine: e.name, Labels: item.Labels}
+			if slices.Contains(item.Names, "/"+c.Name) {
+				c.ID, c.Engine, c.Labels = item.ID, e.name, item.Labels
 				return nil
 			}
 		}

@@ -51,6 +51,7 @@ func Run(ctx context.Context, pid int, args []string, request []byte) (reply []b
 	cmd := exec.CommandContext(ctx, "nsenter", slices.Concat([]string{"-t", strconv.Itoa(pid), "-U", "-n"}, flags, command, args)...)
 	var stderr bytes.Buffer
 	cmd.Stderr, cmd.ExtraFiles = &stderr, []*os.File{childEnd, program}
+	cmd.Stdin = bytes.NewReader(request) // it may exceed a message of the socket
 	err = cmd.Start()
 	childEnd.Close()
 	if errors.Is(err, exec.ErrNotFound) {
@@ -59,9 +60,7 @@ func Run(ctx context.Context, pid int, args []string, request []byte) (reply []b
 	if err != nil {
 		return nil, nil, fmt.Errorf("enter the container: %w", err)
 	}
-	if err = unix.Send(pair[0], request, unix.MSG_NOSIGNAL); err == nil {
-		reply, files, err = receive(pair[0])
-	}
+	reply, files, err = receive(pair[0])
 	if waited := cmd.Wait(); waited != nil || err != nil {
 		CloseAll(files)
 		if info, err := program.Stat(); err == nil && info.Mode()&0o001 == 0 && cmd.ProcessState.ExitCode() == codeUnrunnable {
@@ -142,12 +141,10 @@ func Files(oob []byte) (files []*os.File) {
 
 // ReadRequest returns the request of Run. The child calls it first.
 func ReadRequest() ([]byte, error) {
-	body := make([]byte, replyLimit)
-	n, err := unix.Read(childFD, body)
-	if err != nil {
+	if _, err := unix.Getsockname(childFD); err != nil {
 		return nil, fmt.Errorf("read the request: %w (this command is internal to weave)", err)
 	}
-	return body[:n], nil
+	return io.ReadAll(os.Stdin)
 }
 
 // Reply sends the child's reply and descriptors to Run.

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	fencesAtOnce = 32 // a write spends most of its time waiting
+	fencesAtOnce = 8 // a write spends most of its time waiting
 	fenceTimeout = 10 * time.Second
 )
 
@@ -32,7 +32,6 @@ type fences struct {
 	spaces map[runtime.Identity]*space // the namespaces of this host's endpoints
 	of     map[string]runtime.Identity // by owner ID
 	unread map[string]error            // by owner ID: why a label cannot be read
-	doubt  bool                        // an earlier daemon may have left fences that no rule asks for any more
 	stale  map[runtime.Identity]*space // to be reviewed
 }
 
@@ -49,6 +48,13 @@ type space struct {
 	name   string
 	fence  *runtime.Fence // what it has; nil if that is unknown
 	err    error          // of the last write
+}
+
+// doubt forgets what the namespaces have. An earlier daemon may have left the fences of another policy.
+func (f *fences) doubt() {
+	for _, s := range f.spaces {
+		s.fence = nil
+	}
 }
 
 // locateAll locates the endpoints of this host that an input may have changed.
@@ -76,7 +82,7 @@ func (l *Enforcer) locate(id string) {
 	}
 	e := l.Table.Get(members.Key{Origin: l.Name, ID: id})
 	if err := filter.CheckLabels(e.Labels); err != nil {
-		f.unread[id] = fmt.Errorf("the container %s is cut off, because %w; correct that, and create it again", slices.Concat(e.Names, []string{id})[0], err)
+		f.unread[id] = fmt.Errorf("the container %s runs although %w; correct that, and create it again", slices.Concat(e.Names, []string{id})[0], err)
 	}
 	at := had // Docker's interface enters later than its namespace is known
 	if i := slices.IndexFunc(list, func(a runtime.Attachment) bool { return !a.Target.ID.IsZero() }); i >= 0 {
@@ -87,10 +93,7 @@ func (l *Enforcer) locate(id string) {
 	}
 	s := f.spaces[at.Target.ID]
 	if s == nil || s.reusedBy(at.Target) {
-		s = &space{owners: map[string][]runtime.Attachment{}}
-		if !f.doubt {
-			s.fence = &runtime.Fence{}
-		}
+		s = &space{owners: map[string][]runtime.Attachment{}, fence: &runtime.Fence{}}
 	}
 	if at.Target.Cookie == 0 && len(coming) > 0 && s.fence != nil && !s.fence.Open() { // before Linux 5.14 it may be another all the same
 		s.fence = nil
@@ -120,10 +123,9 @@ func (l *Enforcer) fenceAll() {
 	}
 }
 
-// writeFences writes the fences of the scheduled namespaces where they differ. A namespace that has lost its last interface keeps the rules of
-// its label.
-func (l *Enforcer) writeFences() {
-	l.fences.doubt = false
+// writeFences writes the fences of the scheduled namespaces where they differ. It begins none after a deadline. A namespace that has lost
+// its last interface keeps the rules of its label.
+func (l *Enforcer) writeFences(deadline time.Time) {
 	if len(l.fences.stale) == 0 {
 		return
 	}
@@ -131,6 +133,10 @@ func (l *Enforcer) writeFences() {
 	var writes errgroup.Group
 	writes.SetLimit(fencesAtOnce)
 	for id, s := range l.fences.stale {
+		if time.Now().After(deadline) {
+			break
+		}
+		delete(l.fences.stale, id)
 		want := l.wantedFence(s)
 		if len(s.owners) == 0 {
 			delete(l.fences.spaces, id)
@@ -151,7 +157,6 @@ func (l *Enforcer) writeFences() {
 			return s.err
 		})
 	}
-	clear(l.fences.stale)
 	if err := writes.Wait(); err != nil && l.due.fence.IsZero() {
 		l.due.fence = time.Now().Add(policyRetry)
 	}
@@ -205,11 +210,21 @@ func (l *Enforcer) wantedFence(s *space) (f runtime.Fence) {
 	return f
 }
 
-// fenceRules converts rules for a runtime.Fence.
+// fenceRules converts rules for a runtime.Fence. Within a run of rules with one action, it joins those with equal protocols and ports.
 func fenceRules(rules []filter.OutRule) (list []runtime.FenceRule) {
-	for _, r := range rules {
+	run := map[string]int{} // indexes into list
+	for i, r := range rules {
+		if i > 0 && rules[i-1].Action != r.Action {
+			clear(run)
+		}
+		service := fmt.Sprint(r.Protos, r.Ports)
+		if at, has := run[service]; has {
+			list[at].To = append(list[at].To, r.Nets...)
+			continue
+		}
+		run[service] = len(list)
 		k := kernelRule(r.Rule, "")
-		list = append(list, runtime.FenceRule{Allow: k.Allow, To: r.Nets, Protos: k.Protos, Ports: k.Ports})
+		list = append(list, runtime.FenceRule{Allow: k.Allow, To: slices.Clone(r.Nets), Protos: k.Protos, Ports: k.Ports})
 	}
 	return list
 }

@@ -226,9 +226,7 @@ func (l *Enforcer) step(now time.Time, in any) (fx effects) {
 	switch in := in.(type) {
 	case policy.Set:
 		r.document = l.core.Document()
-		r.written = l.writing.done
 	case policy.Yield:
-		r.written = l.writing.done
 	case policy.Tick:
 		l.continueWriting()
 		fx.Reply = nil
@@ -240,7 +238,6 @@ func (l *Enforcer) step(now time.Time, in any) (fx effects) {
 		}
 		r.endpoints = l.core.Held(l.Name)
 		r.guarded = l.doc != nil || len(l.claims.holders) > 0
-		r.written = l.writing.done
 	case statusQuestion:
 		r.status = l.Show()
 	case testQuestion:
@@ -248,8 +245,10 @@ func (l *Enforcer) step(now time.Time, in any) (fx effects) {
 	default:
 		fx.Reply = nil
 	}
-	if !l.opening {
-		l.writeFences()
+	l.beginFences()
+	switch in.(type) {
+	case policy.Set, policy.Yield, catchUp:
+		r.written = l.writing.done
 	}
 	l.waiting = slices.DeleteFunc(l.waiting, func(ended func() bool) bool { return ended() })
 	return fx
@@ -374,13 +373,15 @@ func openEnforcer(host Config, log *slog.Logger) *Enforcer {
 	}
 	l.touched.all, l.touched.owners = true, map[string]bool{}
 	was := l.load()
-	l.fences.doubt = was.Document.Version > 0
 	l.loop = coreloop.New(driver{
 		Step: l.step, Deadline: l.deadline, Look: l.poll, Tick: policy.Tick{},
 		Message: func(from peer.Name, data []byte) any { return policy.Message{From: from, Data: data} },
 	}, l.Mesh, peer.ChannelPolicy, l.Store)
 	for _, r := range slices.Concat(l.pollMesh(), []any{policy.Own{Endpoints: l.own(nil)}, was}, l.pollClients()) {
 		l.loop.Feed(r)
+	}
+	if was.Document.Version > 0 {
+		l.fences.doubt()
 	}
 	l.current.Store(new(l.core.Document()))
 	l.opening = false

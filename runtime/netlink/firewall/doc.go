@@ -12,7 +12,7 @@
 //
 // It also puts rules with its own comment at the head of other programs' chains that drop by default, because an accept in one table does
 // not undo a drop in another. Where it cannot, it asks firewalld or reports what real packets show (passage.go). In a container it writes the tables weave (multicast.go), weave-virtual (container.go),
-// weave-fence (fence.go) and weave-outlet (outlet.go), and in the namespace of a user's Podman weave-detour (detour.go).
+// weave-fence-a or -b (fence.go) and weave-outlet (outlet.go), and in the namespace of a user's Podman weave-detour (detour.go).
 //
 // Policies track flows in dynamic sets. Many kernels lack nf_conntrack_bridge, and it would send every frame through the host's connection
 // tracking.

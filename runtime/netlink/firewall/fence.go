@@ -1,7 +1,10 @@
 package firewall
 
 import (
+	"errors"
+	"fmt"
 	"net/netip"
+	"slices"
 
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
@@ -11,11 +14,11 @@ import (
 	"weave.example/weave/runtime/netlink/nft"
 )
 
-// fenceTable, in a container's namespace, holds its runtime.Fence:
+// One of fenceTables, in a container's namespace, holds its runtime.Fence:
 //
-//	table inet weave-fence {
-//		chain output {
-//			type filter hook output priority filter + 10;
+//	table inet weave-fence-a {
+//		chain output { type filter hook output priority filter + 10; goto outgoing }
+//		chain outgoing {
 //			oifname "lo" accept
 //			ct direction reply ct mark & 0x10000000 == 0 accept
 //			ip daddr 10.32.0.0/12 accept
@@ -32,7 +35,10 @@ import (
 //	}
 //
 // The rules judge every packet of a client, so new ones cut the connections that they deny. What a server still sends arrives.
-var fenceTable = nft.Table{Family: nft.FamilyInet, Name: "weave-fence"}
+//
+// A new fence is built in the other table, and then takes over in one transaction. The whole may be too large for a user's socket, and sets of
+// ranges do not appear atomically (policyranges.go).
+var fenceTables = [2]nft.Table{{Family: nft.FamilyInet, Name: "weave-fence-a"}, {Family: nft.FamilyInet, Name: "weave-fence-b"}}
 
 // onLink holds the destinations that no router forwards to, unless it is set up for multicast.
 var onLink = []netip.Prefix{
@@ -42,14 +48,42 @@ var onLink = []netip.Prefix{
 // SetFence atomically replaces a namespace's fence.
 func SetFence(ns *netns.NS, f runtime.Fence) error {
 	if f.Open() {
-		return nft.Remove(ns, fenceTable)
+		return errors.Join(nft.Remove(ns, fenceTables[0]), nft.Remove(ns, fenceTables[1]))
 	}
-	b := fenceTable.Batch()
+	conn, err := nft.Open(ns)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	next := fenceTables[0]
+	old := fenceTables[1]
+	inUse, err := conn.Rules(next, "output")
+	if err != nil && !errors.Is(err, unix.ENOENT) {
+		return err
+	}
+	if len(inUse) > 0 {
+		next, old = old, next
+	}
+	if err := conn.Commit(fenceChains(next, f)); err != nil {
+		return err
+	}
+	b := old.Batch()
+	b.DropTable()
+	b.Table = next
+	b.AddBaseChain("output", nft.Hook{Num: nft.Output, Priority: afterOwn})
+	b.Rule("output", nft.Goto("outgoing"))
+	markMidway(b)
+	return conn.Commit(b)
+}
+
+// fenceChains returns a new table with all of a fence but its hooks.
+func fenceChains(t nft.Table, f runtime.Fence) *nft.Batch {
+	b := t.Batch()
 	b.DropTable()
 	b.AddTable()
-	b.AddBaseChain("output", nft.Hook{Num: nft.Output, Priority: afterOwn})
+	b.AddChain("outgoing")
 	b.AddChain("labelled")
-	pass := func(match ...nft.Expr) { b.Rule("output", nft.Seq(match...), nft.Accept()) }
+	pass := func(match ...nft.Expr) { b.Rule("outgoing", nft.Seq(match...), nft.Accept()) }
 	by := func(link string) nft.Expr { return nft.MetaIs(unix.NFT_META_OIFNAME, nft.IfName(link)...) }
 	to := func(p netip.Prefix) nft.Expr { return nft.Seq(nft.IPOf(p.Addr()).Match(), nft.To(p)) }
 	pass(by("lo"))
@@ -67,14 +101,13 @@ func SetFence(ns *netns.NS, f runtime.Fence) error {
 			pass(by(link), to(p))
 		}
 	}
-	b.Rule("output", nft.Jump("labelled"))
+	b.Rule("outgoing", nft.Jump("labelled"))
 	for _, link := range f.Links {
 		pass(by(link))
 	}
-	markMidway(b)
 	addFenceRules(b, "labelled", f.Label)
-	addFenceRules(b, "output", f.Policy)
-	return nft.Commit(ns, b)
+	addFenceRules(b, "outgoing", f.Policy)
+	return b
 }
 
 // markTurned is the bit in the mark of a connection whose server the kernel has taken for the client.
@@ -98,19 +131,34 @@ func markMidway(b *nft.Batch) {
 	b.Rule("input", unknown, nft.Proto(unix.IPPROTO_UDP), privileged, f.ephemeral(true), mark)
 }
 
-// addFenceRules appends rules to a chain. Those that allow return from it. It uses no sets of ranges, whose changes are not atomic.
+// addFenceRules appends rules to a chain. Those that allow return from it.
 func addFenceRules(b *nft.Batch, chain string, rules []runtime.FenceRule) {
-	for _, r := range rules {
+	for i, r := range rules {
 		verdict := nft.Seq(nft.Count(), nft.Drop())
 		if r.Allow {
 			verdict = nft.Return()
 		}
 		for _, f := range families {
+			matches := f.withinSet(b, fmt.Sprintf("%s%d-%s", chain, i, f.Suffix), f.intervals(r.To))
 			for _, service := range (variant{family: f}).services(&runtime.PolicyRule{Protos: r.Protos, Ports: r.Ports}, nil) {
-				for _, to := range f.within(f.Dest, f.intervals(r.To)) {
+				for _, to := range matches {
 					b.Rule(chain, f.Match(), to, service, verdict)
+					b.AllowSplit()
 				}
 			}
 		}
 	}
+}
+
+// withinSet is like within for a destination. For many intervals it adds a set with a name.
+func (f *family) withinSet(b *nft.Batch, name string, list []nft.Element) []nft.Expr {
+	if len(list) <= fewNets {
+		return f.within(f.Dest, list)
+	}
+	b.AddSet(nft.Set{Name: name, KeyType: f.Type, KeyLen: f.Size, Flags: unix.NFT_SET_INTERVAL})
+	for some := range slices.Chunk(list, 1024) { // an even number keeps each interval with its end
+		b.AddElements(name, some...)
+		b.AllowSplit()
+	}
+	return []nft.Expr{nft.Seq(nft.Network(f.Dest, f.Size, nft.R0), nft.InSet(name, nft.R0))}
 }

@@ -73,7 +73,7 @@ func TestSavedTables(t *testing.T) {
 	}
 	loaded := namespace(t)
 	command(t, loaded, saved, "-f", "-")
-	fence := func(ns *netns.NS) string { return command(t, ns, "", "list", "table", "inet", fenceTable.Name) }
+	fence := func(ns *netns.NS) string { return command(t, ns, "", "list", "table", "inet", fenceTables[0].Name) }
 	if diff := cmp.Diff(fence(fw.ns), fence(loaded)); diff != "" {
 		t.Errorf("the fence changes when it is loaded (-saved +loaded):\n%s", diff)
 	}

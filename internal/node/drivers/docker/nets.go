@@ -22,8 +22,8 @@ type Wiring interface {
 	// Lease creates an endpoint's interface, and does all else that may refuse a container. After an error nothing is left. from is nil if
 	// its addresses are allocated. container is the name that dockerd has sent, or "".
 	Lease(ctx context.Context, r ports.Request, from attach.Source, container string) error
-	// HandOver gives dockerd the interface for a namespace. It fails only for a label, and never on a Docker that would forget the
-	// container's network. segment and options describe the network.
+	// HandOver gives dockerd the interface for a namespace. It fails only for a label that cannot be enforced, because Docker may
+	// forget the container's network. segment and options describe the network.
 	HandOver(ctx context.Context, id, sandbox string, segment uint16, options runtime.NetworkOptions) (plugin.Joined, error)
 	ExpectPorts(endpoint string, ports []runtime.PublishedPort)
 	Finish(ctx context.Context, endpoint string)

@@ -45,9 +45,6 @@ func (w wiring) Lease(ctx context.Context, r ports.Request, from attach.Source, 
 	if mtu := r.FitMTU(w.Bridge.MTU()); v6 && mtu < runtime.MinIPv6MTU { // dockerd would fail after Join
 		return fmt.Errorf("IPv6 needs an MTU of %d, and this network has %d: launch weave with a larger --mtu, or use a network without --ipv6", runtime.MinIPv6MTU, mtu)
 	}
-	if err := w.checkNamed(ctx, container); err != nil {
-		return err
-	}
 	r.Owner = r.Endpoint.ID
 	r.Addresses = r.Endpoint.Addresses
 	if r.Segment == 0 {

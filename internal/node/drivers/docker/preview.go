@@ -2,9 +2,11 @@ package docker
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/attach"
 	"weave.example/weave/internal/node/wiring/ports"
 	"weave.example/weave/runtime"
@@ -30,22 +32,11 @@ func (w wiring) preview(e ports.Endpoint) {
 	}
 }
 
-// checkNamed returns an error if a label of the starting container with a name cannot be read. Docker names it since version 29.
-func (w wiring) checkNamed(ctx context.Context, name string) error {
-	if name == "" || !w.engine.Connected() {
-		return nil
-	}
-	ctx, done := context.WithTimeout(ctx, previewTimeout)
-	defer done()
-	c, _ := w.client.Named(ctx, name) // otherwise such a label allows nothing
-	return attach.CheckLabels(c)
-}
-
 // refuseLabels returns why the labels of an endpoint's preview must keep its container from starting. t is its namespace, and introduced the
-// result of attach.Ways.Introduce. It refuses nothing since Docker 29, which would forget the container's network.
+// result of attach.Ways.Introduce. Docker may forget the container's network then, which is better than a start without its rules.
 func (w wiring) refuseLabels(endpoint string, t runtime.Target, introduced error) error {
 	c := w.Records.Preview(endpoint)
-	if c == nil || w.major.Load() >= 29 {
+	if c == nil {
 		return nil
 	}
 	err := attach.CheckLabels(*c)
@@ -54,14 +45,10 @@ func (w wiring) refuseLabels(endpoint string, t runtime.Target, introduced error
 	case c.Labels[runtime.LabelOut] != "" && t.ID.IsZero():
 		err = fmt.Errorf("the label %s needs Docker 28 or later, which shows weave the container before its first packet; "+
 			"upgrade Docker, or use an internal network", runtime.LabelOut)
-	case runtime.Restricted(c.Labels):
+	case runtime.Restricted(c.Labels) && errors.Is(introduced, api.ErrUnenforced):
 		err = introduced
+	default:
+		return nil
 	}
-	if err != nil {
-		return fmt.Errorf("%s: %w", textLabelled, err)
-	}
-	return nil
+	return fmt.Errorf("weave cannot restrict the container as its labels ask: %w", err)
 }
-
-// textLabelled begins the errors of refuseLabels.
-const textLabelled = "weave cannot restrict the container as its labels ask"
