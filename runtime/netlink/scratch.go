@@ -136,6 +136,11 @@ func (s *Scratch) NAT() error {
 // DockerNames writes the rules that redirect DNS queries from Docker's bridge.
 func (s *Scratch) DockerNames() error { return firewall.ProbeDockerNames(s.h.Firewall) }
 
+// Fence writes the rules that restrict a container's connections to the outside.
+func (s *Scratch) Fence() error {
+	return firewall.SetFence(s.h.ns.NS, runtime.Fence{Label: []runtime.FenceRule{{}}})
+}
+
 // Outlet writes the rules for a container's way out.
 func (s *Scratch) Outlet() error { return firewall.ProbeOutlet(s.h.Firewall, scratchContainer) }
 

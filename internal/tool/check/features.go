@@ -34,6 +34,7 @@ var (
 		{"NAT", (*netlink.Scratch).NAT, "'weave expose' and services need nf_tables with the modules nft_nat, nft_masq and nft_numgen"},
 		{"names on docker0", (*netlink.Scratch).DockerNames, "'--dns $(weave docker-bridge-ip)' needs the modules nft_socket and nft_fib_ipv4"},
 		{"way out", (*netlink.Scratch).Outlet, "Published ports reach a server at its container's own address only with the modules nft_socket and nft_reject_inet"},
+		{"outside", (*netlink.Scratch).Fence, "Containers with weave.allow-out, or under a policy's rules for outside addresses, are refused until the kernel has nft_ct"},
 		{"flow cache", (*netlink.Scratch).FlowCache, "All frames cross the bridge, which is slower"},
 	}
 	// path is the kernel path. The features below count only if it opens.

@@ -77,7 +77,7 @@ func TestFeatures(t *testing.T) {
 		never  string
 	}{
 		"bpf":       {warned: []string{"flow cache"}},
-		"nf_tables": {[]string{"kernel", "interfaces", "guard", "bridge filter", "flow counts", "NAT", "names on docker0", "way out", pathTopic}, "encrypts it"},
+		"nf_tables": {[]string{"kernel", "interfaces", "guard", "bridge filter", "flow counts", "NAT", "names on docker0", "way out", "outside", pathTopic}, "encrypts it"},
 		"xfrm":      {never: "IPsec encrypts it"},
 	} {
 		found := findings(t, part)
