@@ -42,7 +42,8 @@ func (w *town) add(id string, e Endpoint) {
 		w.ends = map[string]Endpoint{}
 	}
 	if e.Peer == "" && e.Client == "" {
-		e.Peer, e.Nickname = "p1", "host1"
+		e.Peer = "p1"
+		e.Nickname = "host1"
 	}
 	e.ID = id
 	e.Addrs = list(fmt.Sprint("10.0.0.", len(w.ends)+1), fmt.Sprint("fd00::", len(w.ends)+1))

@@ -17,7 +17,8 @@ import (
 // linked returns two namespaces with a link between them. Each has an address in 203.0.113.0/24 and 2001:db8::/64, which ends in 1 or 2.
 func linked(t *testing.T) (first, second *netns.NS) {
 	t.Helper()
-	first, second = namespace(t), namespace(t)
+	first = namespace(t)
+	second = namespace(t)
 	must(t, first.LinkAdd(&vnl.Veth{Name: "eth0", PeerName: "eth0", PeerNamespace: vnl.NsFd(second.FD())}))
 	for ns, end := range map[*netns.NS]string{first: "1", second: "2"} {
 		link, err := ns.LinkByName("eth0")
@@ -93,7 +94,10 @@ func TestFence(t *testing.T) {
 			in := func(port uint16) flow {
 				return openFlow(t, c.network, world, container, netip.AddrPortFrom(netip.MustParseAddr(c.inside), port))
 			}
-			asking, pushed, kept, served := out(80), out(81), out(443), in(8080)
+			asking := out(80)
+			pushed := out(81)
+			kept := out(443)
+			served := in(8080)
 			must(t, SetFence(container, runtime.Fence{Policy: []runtime.FenceRule{
 				{Allow: true, To: []netip.Prefix{netip.PrefixFrom(server, server.BitLen())}, Protos: []uint8{6, 17}, Ports: []runtime.PortRange{{First: 443, Last: 444}}},
 				{To: []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}},
@@ -103,7 +107,7 @@ func TestFence(t *testing.T) {
 			delivers(kept.server, kept.client, patience)
 			for name, f := range map[string]flow{
 				"an older allowed connection": kept, "a new one": out(444), "DNS": out(53),
-				"an older client of the container": served, "a new one at a high port": in(61001),
+				"an older client of the container": served, "a new client at a high port": in(61001),
 			} {
 				if !delivers(f.client, f.server, patience) || !delivers(f.server, f.client, patience) {
 					t.Errorf("%s is cut", name)
