@@ -20,14 +20,15 @@ import (
 //		chain output { type filter hook output priority filter + 10; goto outgoing }
 //		chain outgoing {
 //			oifname "lo" accept
-//			ct direction reply ct mark & 0x10000000 == 0 accept
+//			ct direction reply jump replies
 //			ip daddr 10.32.0.0/12 accept
 //			...                                    DNS, neighbour discovery, and multicast on weave's interfaces
 //			jump labelled
 //			oifname "ethwe0" accept
 //			ip daddr 169.254.169.254 drop          the policy's rules
 //		}
-//		chain input { ... }                        see markMidway
+//		chain replies { ... }                      see addReplies
+//		chain input { ... }
 //		chain labelled {
 //			ip daddr 203.0.113.0/24 tcp dport 443 return
 //			drop
@@ -87,7 +88,8 @@ func fenceChains(t nft.Table, f runtime.Fence) *nft.Batch {
 	by := func(link string) nft.Expr { return nft.MetaIs(unix.NFT_META_OIFNAME, nft.IfName(link)...) }
 	to := func(p netip.Prefix) nft.Expr { return nft.Seq(nft.IPOf(p.Addr()).Match(), nft.To(p)) }
 	pass(by("lo"))
-	pass(isReply(nft.R0), ctBits(unix.NFT_CMP_EQ, expr.CtKeyMARK, markTurned))
+	addReplies(b)
+	b.Rule("output", isReply(nft.R0), nft.Jump("replies"))
 	for _, p := range f.Inside {
 		pass(to(p))
 	}
@@ -110,25 +112,27 @@ func fenceChains(t nft.Table, f runtime.Fence) *nft.Batch {
 	return b
 }
 
-// markTurned is the bit in the mark of a connection whose server the kernel has taken for the client.
-const markTurned = 1 << 28
+// markServed is a bit in the mark of a TCP connection. It says that a client has opened it from a low to an ephemeral port.
+const markServed = 1 << 28
 
-// markMidway adds the chain that sets markTurned. Connection tracking may begin only with the fence. If the next packet of an older
-// connection comes from its server, all that the container sends would count as a reply. Such a packet goes from a low to an ephemeral port.
-// In TCP it has no SYN. UDP has no such sign, so only privileged ports count, which clients do not use.
-func markMidway(b *nft.Batch) {
+// addReplies adds the chain that accepts replies. Connection tracking may begin only with the fence, a moment before its rules apply. If the
+// next packet of an older connection comes from its server, the kernel takes all that the container sends for replies. So a packet from an
+// ephemeral to a low port needs more evidence: in TCP the client's SYN, and in UDP an unprivileged destination port.
+func addReplies(b *nft.Batch) {
 	const firstUnprivileged = 1024
 	f := families[0] // these matches are the same for both
-	unknown := ctBits(unix.NFT_CMP_NEQ, expr.CtKeySTATE, expr.CtStateBitNEW)
-	privileged := nft.Seq(nft.Transport(0, 2, nft.R0), nft.Compare(unix.NFT_CMP_LT, nft.R0, nft.U16(firstUnprivileged)...))
+	privileged := nft.Seq(nft.Transport(2, 2, nft.R0), nft.Compare(unix.NFT_CMP_LT, nft.R0, nft.U16(firstUnprivileged)...))
 	mark := nft.Expr{
 		&expr.Ct{Key: expr.CtKeyMARK, Register: nft.R0},
-		&expr.Bitwise{SourceRegister: nft.R0, DestRegister: nft.R0, Len: 4, Mask: nft.Native32(^uint32(markTurned)), Xor: nft.Native32(markTurned)},
+		&expr.Bitwise{SourceRegister: nft.R0, DestRegister: nft.R0, Len: 4, Mask: nft.Native32(^uint32(markServed)), Xor: nft.Native32(markServed)},
 		&expr.Ct{Key: expr.CtKeyMARK, Register: nft.R0, SourceRegister: true},
 	}
 	b.AddBaseChain("input", nft.Hook{Num: nft.Input, Priority: afterOwn})
-	b.Rule("input", unknown, f.tcpFlags(tcpSYN, false), f.ephemeral(true), mark)
-	b.Rule("input", unknown, nft.Proto(unix.IPPROTO_UDP), privileged, f.ephemeral(true), mark)
+	b.Rule("input", f.loadFlags(tcpSYN|tcpACK), nft.Is(f.spare(), tcpSYN), f.ephemeral(true), mark)
+	b.AddChain("replies")
+	b.Rule("replies", nft.Proto(unix.IPPROTO_TCP), f.ephemeral(false), ctBits(unix.NFT_CMP_EQ, expr.CtKeyMARK, markServed), nft.Return())
+	b.Rule("replies", nft.Proto(unix.IPPROTO_UDP), f.ephemeral(false), privileged, nft.Return())
+	b.Rule("replies", nft.Accept())
 }
 
 // addFenceRules appends rules to a chain. Those that allow return from it.

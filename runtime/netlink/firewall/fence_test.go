@@ -12,6 +12,7 @@ import (
 
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink/netns"
+	"weave.example/weave/stack/tally"
 )
 
 // linked returns two namespaces with a link between them. Each has an address in 203.0.113.0/24 and 2001:db8::/64, which ends in 1 or 2.
@@ -37,11 +38,15 @@ func linked(t *testing.T) (first, second *netns.NS) {
 // A flow is a TCP connection or a pair of UDP sockets.
 type flow struct{ client, server net.Conn }
 
-// openFlow connects a client to a new server.
+// openFlow connects a client to a new server. If that has an ephemeral port, the client has a low one, as it may behind NAT.
 func openFlow(t *testing.T, network string, from, to *netns.NS, at netip.AddrPort) (f flow) {
 	t.Helper()
 	dial := func() (err error) {
-		f.client, err = net.DialTimeout(network, at.String(), 5*time.Second)
+		d := net.Dialer{Timeout: 5 * time.Second}
+		if at.Port() >= tally.FirstEphemeral {
+			d.LocalAddr = map[string]net.Addr{"tcp": &net.TCPAddr{Port: 2000}, "udp": &net.UDPAddr{Port: 2000}}[network]
+		}
+		f.client, err = d.Dial(network, at.String())
 		return err
 	}
 	if network == "udp" {
@@ -98,13 +103,14 @@ func TestFence(t *testing.T) {
 			pushed := out(81)
 			kept := out(443)
 			served := in(8080)
+			const patience, glance = 5 * time.Second, 50 * time.Millisecond
+			command(t, container, "table inet early { chain c { ct state new; }; }", "-f", "-") // tracking begins before the fence applies
+			delivers(pushed.server, pushed.client, patience)
+			delivers(kept.server, kept.client, patience)
 			must(t, SetFence(container, runtime.Fence{Policy: []runtime.FenceRule{
 				{Allow: true, To: []netip.Prefix{netip.PrefixFrom(server, server.BitLen())}, Protos: []uint8{6, 17}, Ports: []runtime.PortRange{{First: 443, Last: 444}}},
 				{To: []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}},
 			}}))
-			const patience, glance = 5 * time.Second, 50 * time.Millisecond
-			delivers(pushed.server, pushed.client, patience)
-			delivers(kept.server, kept.client, patience)
 			for name, f := range map[string]flow{
 				"an older allowed connection": kept, "a new one": out(444), "DNS": out(53),
 				"an older client of the container": served, "a new client at a high port": in(61001),
