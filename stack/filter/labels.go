@@ -37,7 +37,10 @@ func CheckLabels(labels map[string]string) error {
 		var err error
 		switch rest, ours := strings.CutPrefix(letters.Replace(strings.ToLower(key)), "weave"); {
 		case key == LabelFrom || key == LabelOut:
-			_, err = parseLabel(key, labels[key], "")
+			var list []entry
+			if list, err = parseLabel(key, labels[key], ""); len(list) > maxEntries {
+				err = fmt.Errorf("it has more than %d entries; join those with equal ports by commas", maxEntries)
+			}
 		case ours && resemblesLabel(rest):
 			err = fmt.Errorf("weave knows %s and %s", LabelFrom, LabelOut)
 		}
@@ -63,11 +66,8 @@ func resemblesLabel(letters string) bool {
 func parseLabel(key, value, project string) (list []entry, err error) {
 	texts := strings.FieldsFunc(value, func(r rune) bool { return r == ';' || r == '\n' })
 	texts = slices.DeleteFunc(texts, func(text string) bool { return strings.TrimSpace(text) == "" })
-	switch {
-	case len(texts) == 0:
+	if len(texts) == 0 {
 		return nil, errors.New("it is empty; write none to allow nothing, or * to allow everything")
-	case len(texts) > maxEntries:
-		return nil, fmt.Errorf("it has more than %d entries; join those with equal ports by commas", maxEntries)
 	}
 	for _, text := range texts {
 		if strings.TrimSpace(text) == "none" {
@@ -119,6 +119,9 @@ func peerHint(peer string) string {
 // everywhere holds all addresses.
 var everywhere = []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}
 
+// keywords are the words that a user rarely means as a name. A service with such a name is written with its project.
+var keywords = []string{"none", "all", "any", "true", "false"}
+
 // parsePeer returns the terms for one peer of an entry.
 func parsePeer(key, text, project string) ([]Term, error) {
 	kind, name, _ := strings.Cut(text, ":")
@@ -141,7 +144,7 @@ func parsePeer(key, text, project string) ([]Term, error) {
 		return []Term{{Peers: []string{name}, hosts: true}}, nil
 	case qualified && validPeer(first) && validPeer(service):
 		return []Term{inProject(first, service)}, nil
-	case !validPeer(text) || text == "none" || protoNames[text] != 0:
+	case !validPeer(text) || slices.Contains(keywords, text) || protoNames[text] != 0 || numeric && dots == 0:
 		return nil, fmt.Errorf("%q is no peer; write SERVICE, PROJECT/SERVICE, client:NAME, host:NAME, a subnet or *, as in 'web tcp 5432'", text)
 	}
 	loose := Term{Names: []string{text}, Peers: []string{"*"}, Without: []Label{{LabelProject, "*"}, {HostLabel, "*"}}} // a client has no peer

@@ -155,6 +155,8 @@ func TestLabelRefusals(t *testing.T) {
 		{LabelFrom, "web tcp/5432", "did you mean 'web tcp 5432'?"},
 		{LabelFrom, "api; web 53/udp", "did you mean 'web udp 53'?"},
 		{LabelFrom, "web:5432", `"web:5432" is no peer; ` + forms},
+		{LabelFrom, "5432", `"5432" is no peer; ` + forms},
+		{LabelFrom, "all", `"all" is no peer; ` + forms},
 		{LabelFrom, "tcp 5432", `"tcp" is no peer; ` + forms},
 		{LabelFrom, "none tcp 80", `"none" is no peer; ` + forms},
 		{LabelFrom, "host:", forms},

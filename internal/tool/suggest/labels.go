@@ -11,9 +11,10 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"weave.example/weave/internal/api"
+	"weave.example/weave/stack/filter"
 )
 
-const projectLabel, serviceLabel = "com.docker.compose.project", "com.docker.compose.service"
+const projectLabel, serviceLabel = filter.LabelProject, "com.docker.compose.service"
 
 // plain reports whether Compose and a label take a name literally. It has no separator, no wildcard, and no $ to interpolate.
 var plain = regexp.MustCompile(`^[\w.-]+$`).MatchString
@@ -77,7 +78,11 @@ func override(services []string, rules []rule) ([]byte, error) {
 	all := map[string]any{}
 	for _, service := range services {
 		label := cmp.Or(strings.Join(entries[service], "; "), "none")
-		all[service] = map[string]any{"labels": map[string]string{"weave.allow-from": label}}
+		labels := map[string]string{filter.LabelFrom: label}
+		if err := filter.CheckLabels(labels); err != nil {
+			return nil, fmt.Errorf("no label can describe the traffic to %s, so run this without --labels: %w", service, err)
+		}
+		all[service] = map[string]any{"labels": labels}
 	}
 	return yaml.Dump(map[string]any{"services": all}, yaml.WithLineWidth(-1))
 }
@@ -96,7 +101,7 @@ func labelPeer(e api.FlowEnd, project string, services []string, known []api.Kno
 		return "host:" + e.Name
 	case e.Kind == api.EndHost, e.Kind == api.EndAddress && !e.Address.Is4In6() && !slices.ContainsFunc(known, holder):
 		return e.Address.WithZone("").String()
-	case inProject(e) && p == project && plain(service):
+	case inProject(e) && p == project && plain(service) && filter.CheckLabels(map[string]string{filter.LabelFrom: service + " tcp"}) == nil:
 		return service
 	case inProject(e) && plain(p) && plain(service):
 		return e.Service

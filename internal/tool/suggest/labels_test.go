@@ -103,7 +103,11 @@ func TestLabelsKeepNamesAsText(t *testing.T) {
 		var file struct {
 			Services map[any]map[string]map[string]any
 		}
-		if err != nil || yaml.Unmarshal([]byte(text), &file) != nil || file.Services[name]["labels"]["weave.allow-from"] != name+" 47" ||
+		want := name + " 47"
+		if name == "true" || name == "1" || name == "010" { // a label takes these for mistakes
+			want = "shop/" + want
+		}
+		if err != nil || yaml.Unmarshal([]byte(text), &file) != nil || file.Services[name]["labels"]["weave.allow-from"] != want ||
 			strings.Contains(text, " "+name+":") {
 			t.Errorf("%s is no text in\n%s%v", name, text, err)
 		}

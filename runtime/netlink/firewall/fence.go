@@ -73,11 +73,10 @@ func SetFence(ns *netns.NS, f runtime.Fence) error {
 	b.Table = next
 	b.AddBaseChain("output", nft.Hook{Num: nft.Output, Priority: afterOwn})
 	b.Rule("output", nft.Goto("outgoing"))
-	markMidway(b)
 	return conn.Commit(b)
 }
 
-// fenceChains returns a new table with all of a fence but its hooks.
+// fenceChains returns a new table with all of a fence but the chain output.
 func fenceChains(t nft.Table, f runtime.Fence) *nft.Batch {
 	b := t.Batch()
 	b.DropTable()
@@ -89,7 +88,7 @@ func fenceChains(t nft.Table, f runtime.Fence) *nft.Batch {
 	to := func(p netip.Prefix) nft.Expr { return nft.Seq(nft.IPOf(p.Addr()).Match(), nft.To(p)) }
 	pass(by("lo"))
 	addReplies(b)
-	b.Rule("output", isReply(nft.R0), nft.Jump("replies"))
+	b.Rule("outgoing", isReply(nft.R0), nft.Jump("replies"))
 	for _, p := range f.Inside {
 		pass(to(p))
 	}
