@@ -38,7 +38,8 @@ func CheckLabels(labels map[string]string) error {
 		switch rest, ours := strings.CutPrefix(letters.Replace(strings.ToLower(key)), "weave"); {
 		case key == LabelFrom || key == LabelOut:
 			var list []entry
-			if list, err = parseLabel(key, labels[key], ""); len(list) > maxEntries {
+			list, err = parseLabel(key, labels[key], "")
+			if len(list) > maxEntries {
 				err = fmt.Errorf("it has more than %d entries; join those with equal ports by commas", maxEntries)
 			}
 		case ours && resemblesLabel(rest):
