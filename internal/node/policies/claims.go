@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/addresses/members"
 	"weave.example/weave/stack/filter"
 )
@@ -81,28 +80,4 @@ func (l *Enforcer) explained() *filter.Document {
 		l.claims.all = l.barUncovered(doc.WithAllowed(doc.Allowed(l.allowedHolders())))
 	}
 	return l.claims.all
-}
-
-// testClaim amends a verdict by the label of a destination on another host.
-func (l *Enforcer) testClaim(v *api.PolicyVerdict, from, to end, proto uint8, port uint16) {
-	c, claimed := l.claims.holders[to.holder]
-	if !claimed || !l.remote(to.holder) {
-		return
-	}
-	doc := (*filter.Document)(nil).WithClaims([]filter.Claim{c}).WithSites(l.sites)
-	m := filter.NewMembers(doc.WithAllowed(doc.Allowed(l.allowedHolders())))
-	for _, e := range []end{from, to} {
-		m.Put(l.Table.ForFilter(e.holder, l.Table.Get(e.holder)))
-	}
-	noteLabel(v, doc, m.Decide(from.addr, to.addr, proto, port))
-}
-
-// noteLabel adds the label's rule to a verdict, if one has matched.
-func noteLabel(v *api.PolicyVerdict, doc *filter.Document, verdict filter.Verdict) {
-	switch {
-	case verdict.Claim >= 0:
-		v.Label = doc.RuleText(verdict.Claim)
-	case verdict.Rule >= 0 && verdict.Rule < doc.Claimed:
-		v.DenyByLabel(doc.RuleText(verdict.Rule))
-	}
 }

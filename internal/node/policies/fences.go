@@ -1,7 +1,6 @@
 package policies
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,7 +12,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/addresses/members"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/netlink"
@@ -50,7 +48,7 @@ type space struct {
 	err    error          // of the last write
 }
 
-// doubt forgets what the namespaces have. An earlier daemon may have left the fences of another policy.
+// doubt forgets what the namespaces have. An earlier daemon may have left the fences of another policy, or of a container that was unknown.
 func (f *fences) doubt() {
 	for _, s := range f.spaces {
 		s.fence = nil
@@ -82,7 +80,7 @@ func (l *Enforcer) locate(id string) {
 	}
 	e := l.Table.Get(members.Key{Origin: l.Name, ID: id})
 	if err := filter.CheckLabels(e.Labels); err != nil {
-		f.unread[id] = fmt.Errorf("the container %s runs although %w; correct that, and create it again", slices.Concat(e.Names, []string{id})[0], err)
+		f.unread[id] = fmt.Errorf("the container %s runs although %w; correct that, and create it again", append(slices.Clip(e.Names), id)[0], err)
 	}
 	at := had // Docker's interface enters later than its namespace is known
 	if i := slices.IndexFunc(list, func(a runtime.Attachment) bool { return !a.Target.ID.IsZero() }); i >= 0 {
@@ -144,29 +142,37 @@ func (l *Enforcer) writeFences(deadline time.Time) {
 		if s.fence != nil && reflect.DeepEqual(*s.fence, want) {
 			continue
 		}
-		writes.Go(func() error {
-			ctx, cancel := context.WithTimeout(context.Background(), fenceTimeout)
-			defer cancel()
-			s.fence = nil
-			s.err = l.Ends.Fence(ctx, s.at, want)
-			if s.err == nil {
-				s.fence = &want
-			} else if want.Open() || errors.Is(s.err, netlink.ErrNoTarget) { // it may never have had one, or has just ended
-				s.err = nil
-			}
-			return s.err
-		})
+		writes.Go(func() error { return l.writeFence(s, want) })
 	}
 	if err := writes.Wait(); err != nil && l.due.fence.IsZero() {
 		l.due.fence = time.Now().Add(policyRetry)
 	}
 }
 
+// writeFence writes a namespace's fence, and returns an error if that must be repeated.
+func (l *Enforcer) writeFence(s *space, want runtime.Fence) error {
+	ctx, cancel := context.WithTimeout(context.Background(), fenceTimeout)
+	defer cancel()
+	unknown := s.fence == nil && s.err == nil
+	s.fence = nil
+	s.err = nil
+	err := l.Ends.Fence(ctx, s.at, want)
+	switch {
+	case errors.Is(err, netlink.ErrNoTarget): // it has just ended, or a user's daemon has yet to take it over
+		return err
+	case err == nil, want.Open() && unknown: // a kernel without nf_tables has none to remove
+		s.fence = &want
+	default:
+		s.err = err
+	}
+	return s.err
+}
+
 // retryFences repeats the writes that have failed.
 func (l *Enforcer) retryFences() {
 	l.due.fence = time.Time{}
 	for id, s := range l.fences.spaces {
-		if s.err != nil {
+		if s.fence == nil {
 			l.fences.stale[id] = s
 		}
 	}
@@ -198,6 +204,7 @@ func (l *Enforcer) wantedFence(s *space) (f runtime.Fence) {
 		f = *s.fence
 		f.Policy = nil
 	}
+	s.name = append(slices.Clip(best.Names), s.at.Target.Text)[0]
 	if f.Open() {
 		return runtime.Fence{}
 	}
@@ -206,7 +213,6 @@ func (l *Enforcer) wantedFence(s *space) (f runtime.Fence) {
 	}
 	f.Inside = slices.Compact(slices.SortedFunc(slices.Values(f.Inside), netip.Prefix.Compare))
 	f.Links = slices.Compact(slices.Sorted(slices.Values(f.Links)))
-	s.name = cmp.Or(slices.Concat(best.Names, []string{""})[0], s.at.Target.Text)
 	return f
 }
 
@@ -234,7 +240,7 @@ func (s *space) fault() error {
 	if s == nil || s.err == nil {
 		return nil
 	}
-	return fmt.Errorf("the connections of %s to the outside cannot be restricted, which needs the kernel's modules nf_tables and nft_ct: %w", s.name, s.err)
+	return fmt.Errorf("the rules for the connections of %s to the outside cannot be written: %w; see 'weave check' for what the kernel lacks", s.name, s.err)
 }
 
 // noteFences publishes a problem for each label that cannot be read, and for each fence that is missing.
@@ -250,39 +256,4 @@ func (l *Enforcer) noteFences() {
 	}
 	slices.Sort(texts)
 	l.unfenced.Store(&texts)
-}
-
-// testOutside amends a verdict if its destination is outside the source's networks. The label holds for any source. The policy's verdict
-// stands unless the source is an engine's container, which has a way out of its own.
-func (l *Enforcer) testOutside(v *api.PolicyVerdict, from, to end, proto uint8, port uint16) {
-	known := l.Table.Get(from.holder)
-	var own []netip.Prefix
-	for _, e := range l.ends(from.holder) {
-		if e.link != nil {
-			own = append(own, netip.PrefixFrom(e.addr, int(e.link.Bits)))
-		}
-	}
-	holds := func(p netip.Prefix) bool { return p.Contains(to.addr) }
-	if len(own) == 0 || slices.ContainsFunc(own, holds) || !to.addr.IsGlobalUnicast() && !(to.addr.Is4() && to.addr.IsLinkLocalUnicast()) {
-		return
-	}
-	_, pod := api.PodOf(known.Labels, nil)
-	routed := slices.ContainsFunc(slices.Concat(slices.Collect(maps.Values(l.sites))...), holds)
-	if runtime.IsEngineID(from.holder.ID) && !pod && !routed && to.holder == (members.Key{}) {
-		*v = api.PolicyVerdict{Allowed: true, Outside: true, NoPolicy: v.NoPolicy, From: v.From, To: v.To, Service: v.Service}
-		if l.parsed != nil {
-			r := filter.DecideOut(l.membersOf(l.parsed).Concerning(l.parsed.OutRules(), own), to.addr, proto, port)
-			v.Line = r.Line
-			v.Rule = r.Text
-			v.Audited = r.Action == filter.Deny && l.parsed.Audit
-			v.Allowed = r.Action == filter.Allow || v.Audited
-		}
-	}
-	source := l.Table.ForFilter(from.holder, known)
-	r := filter.DecideOut(source.Claim(filter.LabelOut).OutRules(), to.addr, proto, port)
-	if r.Action == filter.Deny {
-		v.DenyByLabel(r.Text)
-	} else if r.Text != "" {
-		v.Label = r.Text
-	}
 }

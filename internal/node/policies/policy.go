@@ -380,7 +380,7 @@ func openEnforcer(host Config, log *slog.Logger) *Enforcer {
 	for _, r := range slices.Concat(l.pollMesh(), []any{policy.Own{Endpoints: l.own(nil)}, was}, l.pollClients()) {
 		l.loop.Feed(r)
 	}
-	if was.Document.Version > 0 {
+	if was.Document.Version > 0 || len(l.Ends.Recorded(filter.LabelOut)) > 0 {
 		l.fences.doubt()
 	}
 	l.current.Store(new(l.core.Document()))
