@@ -72,6 +72,14 @@ func TestEngineLabelsPage(t *testing.T) {
 	s.connectsOnly(t, fewer)
 	good(t, two.weave("policy", "clear"))
 
+	// An audit lifts no label.
+	writeOn(t, two.Machine, "/run/audit.policy", policy)
+	mentions(t, two.weave("policy", "set", "--audit", "/run/audit.policy"), "an audit lists no connections to addresses outside")
+	prints(t, "labels of containers still restrict", one.weave, "policy", "status")
+	prints(t, `(?s)shop-web-1 .*, in web\n.*a label allows it`, one.weave, "policy", "test", "edge/traefik", "shop/web", "80")
+	s.connects(t, allowed, allowed)
+	good(t, two.weave("policy", "clear"))
+
 	guest := enter(t, two, "guest")[0]
 	db := address(t, one.Machine, "shop-db-1")
 	atDB := blast(t, guest, db)
@@ -266,6 +274,17 @@ func (s *labelSite) otherWays(t *testing.T) {
 		restricted(h, fmt.Sprint("hooked", i), "--label weave=true")
 		restricted(h, fmt.Sprint("member", i), "--pod pod")
 	}
+
+	// Docker runs these two before weave can refuse them.
+	docker := s.hosts[0]
+	good(t, docker.client("run", "-d", "--name", "late", "--label", "weave=true", "--label", "weave.allow-out=nope", lab.ImageName))
+	good(t, docker.client("run", "-d", "--name", "side", "--network", "container:edge-traefik-1", "--label", "weave.allow_out=*", lab.ImageName, "sleep", "99"))
+	for _, name := range []string{"late", "side"} {
+		prints(t, "the container "+name+" is denied connections", docker.weave, "status")
+		bad(t, docker.in(name)("ping", "-c1", "-W1", internet), "not permitted")
+	}
+	good(t, docker.client("rm", "-f", "late", "side"))
+	succeeds(t, docker.in("edge-traefik-1"), "ping", "-c1", "-W1", internet)
 
 	root := s.hosts[1]
 	good(t, root.client("run", "-d", "--name", "bridged", label, lab.ImageName))

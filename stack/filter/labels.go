@@ -32,17 +32,16 @@ type entry struct {
 
 // CheckLabels returns an error if a container's LabelFrom or LabelOut cannot be read, or is misspelled.
 func CheckLabels(labels map[string]string) error {
-	letters := strings.NewReplacer("-", "", "_", "", ".", "", " ", "")
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
 		var err error
-		switch rest, ours := strings.CutPrefix(letters.Replace(strings.ToLower(key)), "weave"); {
+		switch {
 		case key == LabelFrom || key == LabelOut:
 			var list []entry
 			list, err = parseLabel(key, labels[key], "")
 			if len(list) > maxEntries {
 				err = fmt.Errorf("it has more than %d entries; join those with equal ports by commas", maxEntries)
 			}
-		case ours && resemblesLabel(rest):
+		case misspelled(key):
 			err = fmt.Errorf("weave knows %s and %s", LabelFrom, LabelOut)
 		}
 		if err != nil {
@@ -52,12 +51,35 @@ func CheckLabels(labels map[string]string) error {
 	return nil
 }
 
-// resemblesLabel reports whether the letters of a key after "weave" were probably meant for LabelFrom or LabelOut.
-func resemblesLabel(letters string) bool {
-	if strings.HasPrefix(letters, "allow") {
-		return !strings.HasPrefix(letters, "allowad") // weave.allow-addresses
+var separators = strings.NewReplacer("-", "", "_", "", ".", "", " ", "")
+
+// misspelled reports whether another key was probably meant for LabelFrom or LabelOut.
+func misspelled(key string) bool {
+	if key == "" || key[0] != 'w' && key[0] != 'W' || key == LabelFrom || key == LabelOut {
+		return false
 	}
-	return spelling.Closest(letters, []string{"allowfrom", "allowout"}) != ""
+	letters := strings.TrimPrefix(separators.Replace(strings.ToLower(key)), "works") // as in the options of networks
+	rest, ours := strings.CutPrefix(letters, "weave")
+	switch {
+	case !ours, strings.HasPrefix(rest, "allowad"): // weave.allow-addresses
+		return false
+	case strings.HasPrefix(rest, "allow"), strings.HasPrefix(rest, "deny"):
+		return true
+	}
+	return spelling.Closest(rest, []string{"allowfrom", "allowout"}) != ""
+}
+
+// valueOf returns a container's value for LabelFrom or LabelOut, or "". An empty label and a misspelled key allow nothing.
+func valueOf(labels map[string]string, key string) string {
+	if value, has := labels[key]; has {
+		return cmp.Or(strings.TrimSpace(value), "none")
+	}
+	for other := range labels {
+		if misspelled(other) {
+			return "none"
+		}
+	}
+	return ""
 }
 
 // parseLabel parses the value of LabelFrom or LabelOut, for a container in a project:
@@ -138,7 +160,7 @@ func parsePeer(key, text, project string) ([]Term, error) {
 	case numeric && (dots > 1 || dots == 1 && qualified), strings.Count(text, ":") > 1: // a service may be named 1.0
 		return nil, err
 	case key == LabelOut:
-		return nil, fmt.Errorf("%q is no address or subnet; names cannot be used, as in '203.0.113.0/24 tcp 443'", text)
+		return nil, fmt.Errorf("%q is no address or subnet; write none, * or entries like '203.0.113.0/24 tcp 443', without names", text)
 	case kind == "client" && validPeer(name):
 		return []Term{{Clients: []string{strings.ToLower(name)}}}, nil
 	case kind == "host" && validPeer(name):
@@ -146,7 +168,7 @@ func parsePeer(key, text, project string) ([]Term, error) {
 	case qualified && validPeer(first) && validPeer(service):
 		return []Term{inProject(first, service)}, nil
 	case !validPeer(text) || slices.Contains(keywords, text) || protoNames[text] != 0 || numeric && dots == 0:
-		return nil, fmt.Errorf("%q is no peer; write SERVICE, PROJECT/SERVICE, client:NAME, host:NAME, a subnet or *, as in 'web tcp 5432'", text)
+		return nil, fmt.Errorf("%q is no peer; write SERVICE, PROJECT/SERVICE, client:NAME, host:NAME, a subnet or *, as in 'web,api tcp 5432', or else none", text)
 	}
 	loose := Term{Names: []string{text}, Peers: []string{"*"}, Without: []Label{{LabelProject, "*"}, {HostLabel, "*"}}} // a client has no peer
 	// An Unlabelled endpoint may turn out to be of another project.
@@ -201,11 +223,11 @@ func (e *Endpoint) Claim(key string) (c Claim) {
 	}
 	var values []string
 	for _, one := range slices.Concat(running, e.Stopped) {
-		if value, has := one.Labels[key]; has {
+		if value := valueOf(one.Labels, key); value != "" {
 			service, _ := (&Endpoint{Names: one.Names, Labels: one.Labels}).Service("")
 			c.Service = cmp.Or(c.Service, service, "(unnamed)")
 			c.Project = cmp.Or(c.Project, one.Labels[LabelProject])
-			values = append(values, cmp.Or(strings.TrimSpace(value), "none"))
+			values = append(values, value)
 		}
 	}
 	slices.Sort(values)

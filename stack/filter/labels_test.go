@@ -142,9 +142,9 @@ func TestLabelSyntax(t *testing.T) {
 // A refusal names the label and its value, and ends with the remedy.
 func TestLabelRefusals(t *testing.T) {
 	const (
-		forms  = "write SERVICE, PROJECT/SERVICE, client:NAME, host:NAME, a subnet or *, as in 'web tcp 5432'"
+		forms  = "write SERVICE, PROJECT/SERVICE, client:NAME, host:NAME, a subnet or *, as in 'web,api tcp 5432', or else none"
 		lists  = "peers with commas and no spaces, then protocols and ports; a semicolon ends an entry"
-		names  = "is no address or subnet; names cannot be used, as in '203.0.113.0/24 tcp 443'"
+		names  = "is no address or subnet; write none, * or entries like '203.0.113.0/24 tcp 443', without names"
 		quotes = "remove the quotes, which have become part of the value"
 		empty  = "it is empty; write none to allow nothing, or * to allow everything"
 		subnet = "should be like 10.32.1.0/24 or fd00:1::/64"
@@ -201,7 +201,13 @@ func TestLabelKeys(t *testing.T) {
 	for _, key := range []string{
 		"weave.allow_from", "weave.allowFrom", "Weave.Allow-Out", "weave-allow-from", "weave.allow-form", "weave.alow-from", "weave.allow–from",
 		"weave.allow-from ", "weave.allow-from.1", "weave.allow", "weave.allow-to", "weave.allow-in", "weave.allow-outbound", "weave.allow-egress",
+		"works.weave.allow-from", "weave.deny-out",
 	} {
+		late := Endpoint{Labels: labelled(key, "*")}
+		from := late.Claim(LabelFrom)
+		if out := late.Claim(LabelOut); from.Value != "none" || out.Value != "none" {
+			t.Errorf("%q: a container that runs with it claims %v and %v, want none", key, from, out)
+		}
 		err := CheckLabels(labelled(key, "none"))
 		if err == nil || !strings.Contains(err.Error(), key) || !strings.HasSuffix(err.Error(), "weave knows weave.allow-from and weave.allow-out") {
 			t.Errorf("%q: got %v, want a refusal that names both labels", key, err)

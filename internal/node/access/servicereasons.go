@@ -45,6 +45,9 @@ func (s *Services) whyDown(ctx context.Context, t api.ServiceTarget) string {
 	if err != nil || v.Allowed || v.Apart {
 		return ""
 	}
+	if v.ByLabel() {
+		return fmt.Sprintf("its label denies it; add '%s tcp %d' to weave.allow-from", v.From.Word, to.Port())
+	}
 	rule := "default deny"
 	if pod := slices.IndexFunc(v.Pods, func(p api.PodVerdict) bool { return !p.Allowed }); pod >= 0 {
 		rule = v.Pods[pod].String()

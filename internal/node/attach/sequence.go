@@ -84,6 +84,7 @@ type Request struct {
 	Names     []string
 	NoNames   bool // not even those from dns-add are registered
 	Late      bool // the container runs whatever happens, so a copy of a single service only loses its names
+	Runs      bool // its program runs already, so a refusal for a label that cannot be read would leave it unrestricted
 	Unwired   bool // another program creates the interface, outside the policy
 	// Taken is called with the addresses, and again if they are taken anew. It may refuse, or wait for the host's own address. It may be nil.
 	Taken func(context.Context, []netip.Prefix) error
@@ -110,7 +111,7 @@ type Pending struct {
 // Prepare claims the service, takes the addresses and admits them to the policy. After an error nothing is left.
 func (s *Sequence) Prepare(ctx context.Context, r Request) (*Pending, error) {
 	p := &Pending{Request: r, names: s.Names, grants: s.grants, unclaim: func(context.Context) {}}
-	if r.Container != nil && !r.Late {
+	if r.Container != nil && !r.Late && !r.Runs {
 		if err := CheckLabels(*r.Container); err != nil {
 			return nil, err
 		}

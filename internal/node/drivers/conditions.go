@@ -178,8 +178,8 @@ func (w *Watcher) Describe(_ context.Context, d *api.Description) {
 	}
 	for _, r := range w.Residents.All() {
 		if runtime.Restricted(r.Labels) && !r.Down && len(w.Ports.Around(r.Namespace)) == 0 && w.Ports.StillRunning(r.Namespace) {
-			texts = append(texts, fmt.Sprintf("the container %s is in none of weave's networks, so its label %s or %s restricts nothing; "+
-				"put it in one, or remove the label", r.Name, runtime.LabelFrom, runtime.LabelOut))
+			texts = append(texts, fmt.Sprintf("the container %s is in none of weave's networks, so its label %s or %s restricts nothing, "+
+				"unless it was in one since its start; put it in one, or remove the label", r.Name, runtime.LabelFrom, runtime.LabelOut))
 		}
 	}
 	slices.Sort(texts)

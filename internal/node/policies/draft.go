@@ -35,13 +35,15 @@ func (l *Enforcer) draftPolicy(context.Context) (string, error) {
 func (l *Enforcer) testDraft(v *api.PolicyVerdict, from, to end, proto uint8, port uint16) {
 	draft := l.doc.Draft
 	verdict := l.membersOf(draft).Explain(from.addr, to.addr, proto, port)
+	if verdict.Action == filter.Deny || draft.Audit { // beside labels, an audited policy is the draft
+		v.From.Groups = verdict.From
+		v.To.Groups = verdict.To
+	}
 	if verdict.Action == filter.Allow {
 		return
 	}
 	v.Audited = true
 	v.Draft = true
-	v.From.Groups = verdict.From
-	v.To.Groups = verdict.To
 	v.Line = 0
 	v.Rule = ""
 	if verdict.Rule >= 0 {

@@ -79,8 +79,11 @@ func (l *Enforcer) locate(id string) {
 		return
 	}
 	e := l.Table.Get(members.Key{Origin: l.Name, ID: id})
-	if err := filter.CheckLabels(e.Labels); err != nil {
-		f.unread[id] = fmt.Errorf("the container %s runs although %w; correct that, and create it again", append(slices.Clip(e.Names), id)[0], err)
+	for _, c := range append(slices.Clip(e.Containers), policy.Container{Names: e.Names, Labels: e.Labels}) {
+		if err := filter.CheckLabels(c.Labels); err != nil {
+			f.unread[id] = fmt.Errorf("the container %s is denied connections, because %w; correct that, and create it again", append(slices.Clip(c.Names), id)[0], err)
+			break
+		}
 	}
 	at := had // Docker's interface enters later than its namespace is known
 	if i := slices.IndexFunc(list, func(a runtime.Attachment) bool { return !a.Target.ID.IsZero() }); i >= 0 {

@@ -113,6 +113,9 @@ func (l *Enforcer) setPolicy(ctx context.Context, given string, audit bool) (war
 	if _, draft := filter.CutDraft(text); draft != "" {
 		doubts = append(doubts, "the enforced policy stays in force; 'weave flows --denied' lists what this draft would deny in addition")
 	}
+	if _, audits := command.(auditCommand); audits && len(doc.OutRules()) > 0 {
+		doubts = append(doubts, "an audit lists no connections to addresses outside weave's networks, which this policy may deny; ask 'weave policy test' about them")
+	}
 	return slices.Concat(doubts, warnings, *l.disputes.Load(), l.groupWarnings(doc)), nil
 }
 

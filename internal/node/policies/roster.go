@@ -99,8 +99,10 @@ func (r *Roster) Stopped(ownerID string) (all []filter.Container) {
 // Recorded returns the claims for a label of the containers that have a record.
 func (r *Roster) Recorded(label string) (all []filter.Claim) {
 	for _, id := range r.Records.IDs() {
-		if c := r.Records.Container(id); c.Labels[label] != "" {
-			all = append(all, (&filter.Endpoint{Names: []string{c.Name}, Labels: c.Labels}).Claim(label))
+		c := r.Records.Container(id)
+		e := filter.Endpoint{Names: []string{c.Name}, Labels: c.Labels}
+		if claim := e.Claim(label); claim.Value != "" {
+			all = append(all, claim)
 		}
 	}
 	return all

@@ -51,7 +51,7 @@ func Labels(project string, flows []api.SeenFlow, known []api.KnownEnd, comments
 		flow := fmt.Sprintf("%s -> %s %s", f.From.Service, f.To.Service, f.Service())
 		switch source := labelPeer(f.From, project, services, known); {
 		case f.Verdict == api.FlowDenied:
-			left[flow+" is left out, because a policy in force denies it"] = true
+			left[flow+" is left out, because a label or the policy denies it"] = true
 		case source == "":
 			left[flow+" is left out, because no name stands for just its source; rename that, or write the entry yourself"] = true
 		default:

@@ -74,7 +74,7 @@ func TestLabels(t *testing.T) {
 # Warning: $HOME; * -> shop/db tcp/4` + unnamed +
 		`# Warning: 10.0.0.5 -> shop/db tcp/6` + unnamed +
 		`# Warning: id17 -> shop/db tcp/5` + unnamed +
-		`# Warning: tools -> shop/web tcp/22 is left out, because a policy in force denies it
+		`# Warning: tools -> shop/web tcp/22 is left out, because a label or the policy denies it
 # Warning: web -> shop/db tcp/3` + unnamed + `services:
   cache:
     labels:

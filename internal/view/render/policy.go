@@ -126,6 +126,9 @@ func ownPolicy(s api.PolicyStatus) string {
 	if s.Audit {
 		b.WriteString("audit: " + auditText + "\n")
 	}
+	if s.Audit && len(s.Rules) > 0 && isLabel(s.Rules[0]) {
+		b.WriteString("the labels of containers still restrict them\n")
+	}
 	if s.Draft {
 		b.WriteString("audit: " + draftText + "\n")
 	}
@@ -140,7 +143,7 @@ func ownPolicy(s api.PolicyStatus) string {
 	rules.add("LINE", "RULE", "PACKETS", "BYTES")
 	for _, r := range s.Rules {
 		line := any(r.Line)
-		if strings.HasSuffix(r.Text, "(weave.allow-from)") {
+		if isLabel(r) {
 			line = "-"
 		}
 		rules.add(line, r.Text, r.Packets, r.Bytes)
@@ -153,6 +156,9 @@ func ownPolicy(s api.PolicyStatus) string {
 	}
 	return b.String() + rules.String()
 }
+
+// isLabel reports whether a rule comes from a container's label.
+func isLabel(r api.PolicyRule) bool { return strings.HasSuffix(r.Text, "(weave.allow-from)") }
 
 // overruled returns a line for each overruled command.
 func overruled(s api.PolicyStatus) string {
