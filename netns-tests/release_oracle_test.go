@@ -25,7 +25,12 @@ type correction struct {
 }
 
 // corrections lists all intended differences from the previous release. They also apply to its recorded answers.
-var corrections = []correction{}
+var corrections = []correction{{
+	reason:   "the default has never applied to a container's way out",
+	commands: []string{"weave policy test 10.2.1.1 192.0.2.1 icmp"},
+	what:     `denied by default(\s+exit code) 2`,
+	by:       "allowed: it is outside weave's networks, and no rule denies that address$1 0",
+}}
 
 // corrected returns the previous release's answer to a command, as this version must give it.
 func corrected(command, answer string) string {
