@@ -12,8 +12,8 @@
 //	RequestAddress ─► CreateEndpoint ─► Join (its network namespace is there, its program does not run yet) ─► Finish
 //	Leave ─► DeleteEndpoint ─► ReleaseAddress
 //
-// Since Docker 29, dockerd removes the network from the container's settings for good if anything fails after CreateEndpoint. Join is
-// therefore answered without an error, also for a driver that is late or gone: see joinUnaided.
+// Since Docker 29, dockerd removes the network from the container's settings for good if anything fails after CreateEndpoint. Join
+// therefore fails only if the Driver refuses it, and not for a driver that is late or gone: see joinUnaided.
 //
 // dockerd holds locks during a call. It retries a dead socket for half a minute, and waits for an answer without limit. A socket therefore
 // lives no longer than its Server, and every request is answered within a timeout, if necessary with an error. StandIn answers
