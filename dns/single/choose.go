@@ -66,7 +66,7 @@ func (v *View) Choose(name string, by Asker, all []Candidate) (c Choice) {
 	c.project = best.Project
 	c.moved = best.At > 0
 	c.Reserved = best.right == owns
-	c.Unheard = v.unheard(best.Move)
+	c.Unheard = strings.Join(v.unheard(name, best), " and ")
 	rivals := map[string]string{} // a service of each project
 	for _, s := range list {
 		if s.Service == best.Service && s.Move == best.Move && !s.Lost {

@@ -34,7 +34,8 @@ type Core struct {
 	former  map[string]Claim         // by service
 	all     map[peer.Name]*statement // the latest of each host, including this one
 	doubts  map[string]doubt         // by project
-	present []string                 // as in Present
+	heard   heard
+	present []string // as in Present
 	gone    []peer.Name
 	peers   map[peer.Name]uint64
 	shown   *View
@@ -135,6 +136,7 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		v := c.view()
 		v.spread = c.spread()
 		v.doubts = maps.Clone(c.doubts)
+		v.heard = maps.Clone(c.heard)
 		if !reflect.DeepEqual(v, c.shown) {
 			c.shown = v
 			c.fx.Publish = v.Indexed()

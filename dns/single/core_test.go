@@ -53,7 +53,7 @@ func (w *world) boot(i int, had ...peer.Name) {
 			w.t.Fatal(err)
 		}
 	}
-	h.Await(w.now.Add(h.skew), func(n peer.Name) bool { return slices.Contains(had, n) })
+	h.Await(func(n peer.Name) bool { return slices.Contains(had, n) })
 	w.split()
 }
 

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"weave.example/weave/peer"
 )
@@ -13,8 +12,18 @@ import (
 // A doubt keeps a project's single names from leading anywhere after a start, because they may have been moved meanwhile. It ends when
 // its hosts have listed their statements or are gone, or when the user confirms the project. A name that is moved after the start is exempt.
 type doubt struct {
-	hosts map[peer.Name]string // those that are still awaited, with their nicknames; immutable
-	since int64                // the start, as a Move.At; not before any move of the project that was known then
+	hosts  map[peer.Name]string   // those that are still awaited, with their nicknames; immutable
+	behind map[string][]peer.Name // by name, its earlier holders that have yet to learn of its move; immutable
+}
+
+// heard has the hosts whose present statements were read since the start, each with the time of the latest move in the first one.
+// A host's moves ascend, so the later ones were made after the start, whatever the clocks say.
+type heard map[peer.Name]int64
+
+// isNew reports whether a host has made a move after the start.
+func (h heard) isNew(n peer.Name, m Move) bool {
+	since, ok := h[n]
+	return ok && m.At > since && !m.Lost
 }
 
 // projects returns the claims of all hosts by their project, without copies.
@@ -30,9 +39,13 @@ func (c *Core) projects() map[string][]Hosted {
 	return all
 }
 
-func latestMove(claims []Hosted) (at int64) {
-	for _, h := range claims {
-		for _, m := range h.Moves {
+// latestMove returns the time of the latest move in a statement, which may be nil.
+func (s *statement) latestMove() (at int64) {
+	if s == nil {
+		return 0
+	}
+	for _, one := range slices.Concat(s.Claims, s.Former) {
+		for _, m := range one.Moves {
 			at = max(at, m.At)
 		}
 	}
@@ -57,15 +70,15 @@ func (c *Core) spread() map[string][]peer.Name {
 	return all
 }
 
-// Await begins a doubt for each project that has a claim and is on several hosts. It waits for those of them that may have news, except the
-// earlier holders that have yet to learn of a move. Await must be called between Restore and the first Step.
-func (c *Core) Await(now time.Time, mayHaveNews func(peer.Name) bool) {
+// Await begins a doubt for each project that has a claim and is on several hosts. It waits for those of them that may have news.
+// Await must be called between Restore and the first Step.
+func (c *Core) Await(mayHaveNews func(peer.Name) bool) {
+	c.heard = heard{c.cfg.Name: c.all[c.cfg.Name].latestMove()}
 	spread := c.spread()
 	for project, claims := range c.projects() {
-		d := doubt{hosts: map[peer.Name]string{}, since: max(now.UnixMilli(), latestMove(claims))}
-		behind := outdated(claims)
+		d := doubt{hosts: map[peer.Name]string{}, behind: outdated(claims)}
 		for _, n := range spread[project] {
-			if n != c.cfg.Name && !behind[n] && mayHaveNews(n) {
+			if n != c.cfg.Name && mayHaveNews(n) {
 				d.hosts[n] = cmp.Or(c.all[n].Nickname, n.String())
 			}
 		}
@@ -73,18 +86,20 @@ func (c *Core) Await(now time.Time, mayHaveNews func(peer.Name) bool) {
 	}
 }
 
-// outdated returns the hosts whose claims still have a name that was moved away from them.
-func outdated(claims []Hosted) map[peer.Name]bool {
+// outdated returns for each name the hosts whose claims still have it, although it was moved away from them.
+func outdated(claims []Hosted) map[string][]peer.Name {
 	latest := map[string]int64{}
 	for _, h := range claims {
 		for name, m := range h.Moves {
 			latest[name] = max(latest[name], m.At)
 		}
 	}
-	hosts := map[peer.Name]bool{}
+	hosts := map[string][]peer.Name{}
 	for _, h := range claims {
 		for name, s := range h.standings() {
-			hosts[h.Host] = hosts[h.Host] || s.At < latest[name]
+			if s.At < latest[name] {
+				hosts[name] = append(hosts[name], h.Host)
+			}
 		}
 	}
 	return hosts
@@ -95,21 +110,26 @@ func (c *Core) resolve() {
 	if len(c.doubts) == 0 {
 		return
 	}
+	complete := c.log.Complete() // a host's statement may be in another's log
+	for n, s := range c.all {
+		if _, ok := c.heard[n]; !ok && complete && c.log.Listed(n) {
+			c.heard[n] = s.latestMove()
+		}
+	}
+	// By moving a container's own name to it, the user says that there was no failover.
+	confirms := func(h Hosted) bool { return c.heard.isNew(h.Host, h.Moves[strings.ToLower(h.Name)]) }
 	projects := c.projects()
 	for project, d := range c.doubts {
 		d.hosts = maps.Clone(d.hosts)
-		maps.DeleteFunc(d.hosts, func(n peer.Name, _ string) bool { return c.log.Listed(n) || c.all[n] == nil })
+		maps.DeleteFunc(d.hosts, func(n peer.Name, _ string) bool {
+			_, ok := c.heard[n]
+			return ok || c.all[n] == nil
+		})
 		c.doubts[project] = d
-		if len(d.hosts) == 0 || slices.ContainsFunc(projects[project], d.confirmedBy) {
+		if len(d.hosts) == 0 || slices.ContainsFunc(projects[project], confirms) {
 			delete(c.doubts, project)
 		}
 	}
-}
-
-// confirmedBy reports whether a container's own name was moved to it after the start. By that the user says that there was no failover.
-func (d doubt) confirmedBy(h Hosted) bool {
-	m := h.Moves[strings.ToLower(h.Name)]
-	return m.At > d.since && !m.Lost
 }
 
 // MayLose reports whether a local container has a single name in a project on several hosts. Only a running daemon would learn of its move.
@@ -125,35 +145,46 @@ func (v *View) Awaited() (hosts []peer.Name) {
 	return hosts
 }
 
-// unheard returns the nicknames of the hosts that a single name with this latest move waits for, or "".
-func (v *View) unheard(m Move) string {
-	d := v.doubts[m.Project]
-	if m.At > d.since {
-		return ""
+// unheard returns the nicknames of the hosts that a single name with this strongest standing waits for.
+func (v *View) unheard(name string, best standing) (hosts []string) {
+	d := v.doubts[best.Project]
+	for n, nickname := range d.hosts {
+		if !slices.Contains(d.behind[name], n) && !v.heard.isNew(best.Host, best.Move) {
+			hosts = append(hosts, nickname)
+		}
 	}
-	return strings.Join(slices.Sorted(maps.Values(d.hosts)), " and ")
+	slices.Sort(hosts)
+	return hosts
 }
 
 // Doubts describes the projects that run, but whose single names wait for other hosts. The remedy moves a container's own name to it, which
 // overrides no failover.
 func (v *View) Doubts() (texts []string) {
-	for project := range v.doubts {
+	for project, d := range v.doubts {
 		var running []Hosted
-		for _, list := range v.named {
+		var answering []string
+		for name, list := range v.named {
 			for _, s := range list {
 				if ProjectOf(s.Service) == project && s.Running && s.Reachable {
 					running = append(running, *s.Hosted)
 				}
 			}
+			if list[0].Project == project && v.unheard(name, list[0]) == nil {
+				answering = append(answering, name)
+			}
 		}
 		if len(running) == 0 {
 			continue
 		}
+		which := cmp.Or(project, "containers without a project")
+		if answering != nil {
+			which += ", except " + strings.Join(union(answering, nil), " and ") + ","
+		}
 		h := slices.MinFunc(running, func(a, b Hosted) int { return strings.Compare(a.Name, b.Name) })
 		texts = append(texts, messagef("the single names of %s lead nowhere until this host has heard from %s, where a failover may have moved them. "+
-			"If you know that there was no failover, this command on %s ends the wait and changes nothing else: "+
+			"If you know that there was no failover there, this command on %s ends the wait and changes nothing else: "+
 			"weave dns-add %s -h %[4]s --move",
-			cmp.Or(project, "containers without a project"), v.unheard(Move{Project: project}), h.Nickname, h.Name))
+			which, strings.Join(slices.Sorted(maps.Values(d.hosts)), " and "), h.Nickname, h.Name))
 	}
 	return union(texts, nil)
 }

@@ -1,9 +1,11 @@
 package single
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"weave.example/weave/peer"
 )
@@ -98,7 +100,7 @@ func TestDoubtWithoutClaim(t *testing.T) {
 	}
 }
 
-// A move ends the wait only for its own name, and only if it was made after the start.
+// A move ends the wait only for its own name, and only if it was made after the start, whatever the clocks say.
 func TestMovesDuringDoubt(t *testing.T) {
 	service := func(name string) Claim {
 		return Claim{ID: name, Name: "shop-" + name + "-1", Service: "shop/" + name, Networks: []string{"back"}, Volume: true}
@@ -114,22 +116,25 @@ func TestMovesDuringDoubt(t *testing.T) {
 		"a new move of the name":        {Tick{}, Take{service("spare"), "db"}, ""},
 		"a new decision":                {Tick{}, Take{service("spare"), "shop-spare-1"}, ""},
 	} {
-		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
-			w.starts(0, db("d"), true)
-			w.starts(0, service("cache"), true)
-			w.starts(1, service("replica"), true)
-			w.starts(2, service("spare"), true)
-			w.split(0, 1, 2)
-			w.step(2, c.before)
-			w.settle()
-			w.restart(0, []int{1, 2}, 0, 1, 0)
-			w.step(2, c.after)
-			w.settle()
-			if got := w.hosts[0].shown.Indexed().Choose("db", Asker{Project: "shop", Networks: []string{"back"}}, nil).Unheard; got != c.want {
-				t.Errorf("db waits for %q, want %q", got, c.want)
-			}
-		})
+		for _, skew := range []time.Duration{-24 * time.Hour, 0, 24 * time.Hour} {
+			t.Run(fmt.Sprint(name, " ", skew), func(t *testing.T) {
+				w := newWorld(t)
+				w.starts(0, db("d"), true)
+				w.starts(0, service("cache"), true)
+				w.starts(1, service("replica"), true)
+				w.starts(2, service("spare"), true)
+				w.hosts[0].skew = skew
+				w.split(0, 1, 2)
+				w.step(2, c.before)
+				w.settle()
+				w.restart(0, []int{1, 2}, 0, 1, 0)
+				w.step(2, c.after)
+				w.settle()
+				if got := w.hosts[0].shown.Indexed().Choose("db", Asker{Project: "shop", Networks: []string{"back"}}, nil).Unheard; got != c.want {
+					t.Errorf("db waits for %q, want %q", got, c.want)
+				}
+			})
+		}
 	}
 }
 
@@ -149,5 +154,29 @@ func TestSurvivorHasNoDoubt(t *testing.T) {
 		}
 		w.split(0, 0, 0)
 		w.settle()
+	}
+}
+
+// The earlier holder's host is still awaited for the other names of the project, which a second failover may have moved there.
+func TestSurvivorDoubtsOtherNames(t *testing.T) {
+	replica := Claim{ID: "r", Name: "shop-replica-1", Service: "shop/replica", Networks: []string{"back"}, Volume: true}
+	cache := Claim{ID: "c", Name: "shop-cache-1", Service: "shop/cache", Networks: []string{"back"}, Volume: true}
+	w := newWorld(t)
+	w.starts(0, db("d"), true)
+	w.starts(1, replica, true)
+	w.starts(1, cache, true)
+	w.step(1, Runs{ID: "c", Running: true})
+	w.settle()
+	w.split(0, 1, 2)
+	w.step(1, Take{replica, "db"})
+	w.restart(1, []int{0, 2}, 0, 1, 2)
+	v := w.hosts[1].shown.Indexed()
+	for name, want := range map[string]string{"db": "", "cache": "host0"} {
+		if got := v.Choose(name, Asker{Project: "shop", Networks: cache.Networks}, nil).Unheard; got != want {
+			t.Errorf("%s waits for %q, want %q", name, got, want)
+		}
+	}
+	if text := strings.Join(v.Doubts(), "\n"); !strings.Contains(text, "of shop, except db, lead nowhere until this host has heard from host0") {
+		t.Errorf("the problems are %q", text)
 	}
 }

@@ -13,7 +13,7 @@ var errEphemeral = errors.New("this host is ephemeral, so no single name can mov
 // it never gets the name back by itself, whatever becomes of the new holder.
 type Move struct {
 	Project string `json:",omitempty"`
-	At      int64  // in milliseconds since 1970; later than all moves of the name that its host knew
+	At      int64  // in milliseconds since 1970; later than its host's own moves, and than all that it knew of the name
 	Lost    bool   `json:",omitempty"` // the name went to another container
 }
 
@@ -50,7 +50,7 @@ func (c *Core) take(now time.Time, in Take) error {
 	v := c.view().Indexed()
 	m := Move{At: now.UnixMilli()}
 	m.Project = v.Choose(in.Name, Asker{Project: ProjectOf(in.Claim.Service), Networks: in.Claim.Networks}, nil).project
-	m.At = max(m.At, c.doubts[m.Project].since+1)
+	m.At = max(m.At, c.all[c.cfg.Name].latestMove()+1, c.heard[c.cfg.Name]+1)
 	for _, s := range v.named[in.Name] {
 		m.At = max(m.At, s.At+1)
 	}

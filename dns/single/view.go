@@ -22,6 +22,7 @@ type View struct {
 	named     map[string][]standing  // by short name, the strongest first; see Indexed
 	doubts    map[string]doubt       // by project
 	spread    map[string][]peer.Name // see Core.spread
+	heard     heard
 	self      peer.Name
 	nickname  string
 	ephemeral bool // see Config

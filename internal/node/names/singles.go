@@ -44,7 +44,7 @@ func openSingles(st *store.Store, m *cluster.Mesh, records *inventory.Records, l
 		}
 	}
 	had, booted := savedPeers(st)
-	s.core.Await(time.Now(), func(n peer.Name) bool { return booted || slices.Contains(had, n) })
+	s.core.Await(func(n peer.Name) bool { return booted || slices.Contains(had, n) })
 	s.Loop = coreloop.New(coreloop.Driver[single.Input, single.View, single.Reply]{
 		Step: s.step, Deadline: s.core.Deadline, Look: s.look, Tick: single.Tick{},
 		Message: func(from peer.Name, data []byte) single.Input { return single.Message{From: from, Data: data} },
