@@ -130,6 +130,9 @@ func (h *Host) PassPort(port string, to uint16) error {
 		return fmt.Errorf("open segment %d: %w", to, err)
 	}
 	defer other.Close()
+	if err := h.parent.GiveWholePolicy(to); err != nil { // the segment is closed then
+		h.log.Warn("cannot write the policy in a segment", "segment", to, "err", err)
+	}
 	link, err := h.ns.LinkByName(port)
 	if err == nil {
 		err = h.ns.LinkSetNsFd(link, other.FD())

@@ -83,6 +83,7 @@ func TestSegmentInterfaces(t *testing.T) {
 	if mac, addresses, present, err := two.Interface(target); err != nil || !present || mac.IsZero() || len(addresses) != 1 {
 		t.Errorf("%v %v %v %v", mac, addresses, present, err)
 	}
+	h.Place("router", router(4094, 9))
 	setPolicy(t, h, samplePolicy())
 	late := segment(t, h, 9)
 	must(t, h.ChangeMembers([]runtime.PolicyChange{{Side: 1, Addr: netip.MustParseAddr("10.1.1.1"), Added: true}}))

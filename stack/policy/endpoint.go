@@ -138,7 +138,7 @@ func atMost[T any](list []T, n int) []T { return list[:min(len(list), n)] }
 func same(a, b Endpoint) bool {
 	return a.ID == b.ID && slices.Equal(a.Names, b.Names) && maps.Equal(a.Labels, b.Labels) && slices.Equal(a.Addrs, b.Addrs) &&
 		slices.Equal(a.Links, b.Links) && slices.Equal(a.LinkLocal, b.LinkLocal) && slices.Equal(a.Allowed, b.Allowed) &&
-		slices.EqualFunc(a.Containers, b.Containers, Container.equal) && a.Profile.equal(b.Profile)
+		slices.EqualFunc(a.Containers, b.Containers, Container.equal) && a.Profile.equal(b.Profile) && a.Guarded == b.Guarded
 }
 
 func (c Container) equal(other Container) bool {

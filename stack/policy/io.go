@@ -59,6 +59,8 @@ type Endpoint struct {
 	LinkLocal []netip.Addr `json:",omitempty"`
 	// Allowed holds further addresses that it may use. Several endpoints may have the same.
 	Allowed []netip.Prefix `json:",omitempty"`
+	// Guarded means that its host drops what it sends from any other address.
+	Guarded bool `json:",omitempty"`
 	// Containers describes those that share its namespace, if there are several. Names and Labels sum them up.
 	Containers []Container `json:",omitempty"`
 	// Profile describes the container that owns it.

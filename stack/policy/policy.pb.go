@@ -339,7 +339,8 @@ type WireEndpoint struct {
 	Allowed    []string          `protobuf:"bytes,11,rep,name=allowed,proto3" json:"allowed,omitempty"`       // further subnets that it may use
 	// How many of the last addresses and links only repeat single ones of those. The receiver drops them.
 	RepeatedAddresses uint32       `protobuf:"varint,12,opt,name=repeated_addresses,json=repeatedAddresses,proto3" json:"repeated_addresses,omitempty"`
-	Profile           *WireProfile `protobuf:"bytes,13,opt,name=profile,proto3" json:"profile,omitempty"` // of the container that owns it
+	Profile           *WireProfile `protobuf:"bytes,13,opt,name=profile,proto3" json:"profile,omitempty"`  // of the container that owns it
+	Guarded           bool         `protobuf:"varint,14,opt,name=guarded,proto3" json:"guarded,omitempty"` // it can send only from its own and its allowed addresses
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -463,6 +464,13 @@ func (x *WireEndpoint) GetProfile() *WireProfile {
 		return x.Profile
 	}
 	return nil
+}
+
+func (x *WireEndpoint) GetGuarded() bool {
+	if x != nil {
+		return x.Guarded
+	}
+	return false
 }
 
 // WireContainer is one of several containers of an endpoint.
@@ -905,7 +913,7 @@ const file_stack_policy_policy_proto_rawDesc = "" +
 	"\tendpoints\x18\x04 \x03(\v2\x1d.weave.policy.v1.WireEndpointR\tendpoints\x12\x14\n" +
 	"\x05whole\x18\x05 \x01(\bR\x05whole\x12\x12\n" +
 	"\x04head\x18\x06 \x01(\x04R\x04head\x12\x14\n" +
-	"\x05floor\x18\a \x01(\x04R\x05floor\"\xa3\x05\n" +
+	"\x05floor\x18\a \x01(\x04R\x05floor\"\xbd\x05\n" +
 	"\fWireEndpoint\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\bR\x04dead\x12\x14\n" +
@@ -925,7 +933,8 @@ const file_stack_policy_policy_proto_rawDesc = "" +
 	"containers\x12\x18\n" +
 	"\aallowed\x18\v \x03(\tR\aallowed\x12-\n" +
 	"\x12repeated_addresses\x18\f \x01(\rR\x11repeatedAddresses\x126\n" +
-	"\aprofile\x18\r \x01(\v2\x1c.weave.policy.v1.WireProfileR\aprofile\x1a9\n" +
+	"\aprofile\x18\r \x01(\v2\x1c.weave.policy.v1.WireProfileR\aprofile\x12\x18\n" +
+	"\aguarded\x18\x0e \x01(\bR\aguarded\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a=\n" +

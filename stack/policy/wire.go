@@ -139,7 +139,7 @@ func wireEndpoint(e entry) *WireEndpoint {
 	if e.Removed {
 		return &WireEndpoint{Id: e.Key, Dead: true}
 	}
-	w := &WireEndpoint{Id: e.Key, Names: e.Value.Names, Labels: e.Value.Labels, Profile: e.Value.Profile.wire()}
+	w := &WireEndpoint{Id: e.Key, Names: e.Value.Names, Labels: e.Value.Labels, Profile: e.Value.Profile.wire(), Guarded: e.Value.Guarded}
 	for _, c := range e.Value.Containers {
 		w.Containers = append(w.Containers, &WireContainer{Names: c.Names, Labels: c.Labels, Pod: c.Pod, Profile: c.Profile.wire()})
 	}
@@ -164,7 +164,7 @@ func wireEndpoint(e entry) *WireEndpoint {
 
 // entry decodes and validates an endpoint from another peer.
 func (w *WireEndpoint) entry() (entry, error) {
-	e := Endpoint{ID: w.Id, Names: append(w.Names, w.MoreNames...), Labels: map[string]string{}, Profile: w.Profile.profile()}
+	e := Endpoint{ID: w.Id, Names: append(w.Names, w.MoreNames...), Labels: map[string]string{}, Profile: w.Profile.profile(), Guarded: w.Guarded}
 	maps.Copy(e.Labels, w.MoreLabels)
 	maps.Copy(e.Labels, w.Labels)
 	for _, c := range w.Containers {

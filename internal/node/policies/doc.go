@@ -31,9 +31,10 @@
 // boundaries chosen by hash, so a small edit changes few chains. A chain is named after the hash of its content. If an incremental update
 // is impossible, the table is rebuilt.
 //
-// Each separate network is a namespace, and has a table of its own. The loop writes these in turns between its inputs (writing.go), so it
-// answers meanwhile, and a later policy overtakes an earlier one. Commands, confirmations and Admit wait for the last table. At the start, a
-// network keeps the table of the daemon before until its turn, so frames do not wait for it.
+// Each separate network is a namespace, and has a table of its own. While all its endpoints are guarded against spoofing, no other member's
+// address appears there, so the table has only their share of the policy (runtime.Census). The loop writes the tables whose share has changed
+// in turns between its inputs (writing.go), so it answers meanwhile, and a later policy overtakes an earlier one. Commands, confirmations and
+// Admit wait for the last table. At the start, a network keeps the table of the daemon before until its turn, so frames do not wait for it.
 //
 // The rules record flows in sets with timeouts, because many kernels lack connection tracking for bridges. Replies therefore pass, and a
 // packet of an established flow costs one or two lookups. The table hooks into the bridge's forward, input and output, so it covers every

@@ -65,7 +65,7 @@ func (ps *Parts) openPolicy(_ context.Context, p *part.Part) error {
 	ps.Enforcer = openEnforcer(Config{
 		Name: ps.Name, Store: ps.Store, Mesh: ps.cluster.Mesh, Bridge: ps.plane.Bridge, Data: ps.plane.Data, Ends: ps.Roster,
 		Table: ps.addresses.Members, Clients: ps.clients, Hosts: ps.addresses.Hosts, Choose: ps.names.Chooser(),
-		Policed: ps.inventory.Residents.SetPoliced, Remember: len(ps.Cfg.Discovery) > 0,
+		Guard: ps.Roster.Ports.Guard, Policed: ps.inventory.Residents.SetPoliced, Remember: len(ps.Cfg.Discovery) > 0,
 	}, ps.Log.With("part", "policy"))
 	ps.names.OnChange(ps.Enforcer.Touch)
 	ps.inventory.Residents.OnPut(func(id string) { ps.Enforcer.Touch(id) })

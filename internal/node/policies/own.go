@@ -156,6 +156,7 @@ func (l *Enforcer) own(owners map[string]bool) (list []policy.Endpoint) {
 		if more, is := coming[e.ID]; is {
 			e = e.With(more)
 		}
+		e.Guarded = l.Guard && runtime.IsEngineID(e.ID)
 		list[i] = fitted(e)
 	}
 	return list

@@ -93,6 +93,7 @@ type Config struct {
 	Hosts   func() map[peer.Name]string // returns the nicknames of all hosts, reachable or not
 	Policed func(bool)                  // learns whether there is a policy that is no audit, before a command on it returns
 	Choose  directory.Chooser           // nil if names are not served
+	Guard   bool                        // engines' containers can send only from their own addresses
 	// Remember saves the endpoints of other peers even without a policy.
 	Remember bool
 }

@@ -3,9 +3,11 @@ package policies
 import (
 	"hash/maphash"
 	"maps"
+	"net/netip"
 	"slices"
 	"time"
 
+	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/addresses/members"
 	"weave.example/weave/internal/util/queue"
 	"weave.example/weave/runtime"
@@ -79,13 +81,12 @@ func (l *Enforcer) enforce() error {
 // enforceChanges installs changes of members.
 func (l *Enforcer) enforceChanges(list []filter.Change) {
 	switch {
-	case len(list) == 0:
-	case l.Bridge == nil:
-		l.Data.Policy.Store(l.Data.Policy.Load().With(l.members, list))
-	default:
+	case l.Bridge != nil: // even for an empty list, because members may have entered another segment
 		if err := l.Bridge.ChangeMembers(KernelChanges(list)); err != nil {
 			l.noteResult(err)
 		}
+	case len(list) > 0:
+		l.Data.Policy.Store(l.Data.Policy.Load().With(l.members, list))
 	}
 }
 
@@ -133,6 +134,9 @@ func (l *Enforcer) record(list []policy.Change) []filter.Change {
 			l.saveLater(c.Origin)
 		}
 		e := l.Table.ForFilter(k, c.Endpoint)
+		if l.Bridge != nil {
+			l.Bridge.Place(e.ID, presenceOf(c.Endpoint, e.Addrs))
+		}
 		labelled = l.noteClaim(k, e) || labelled
 		if l.members == nil {
 			continue
@@ -151,6 +155,18 @@ func (l *Enforcer) record(list []policy.Change) []filter.Change {
 		return nil
 	}
 	return all
+}
+
+// presenceOf describes an endpoint with all its addresses.
+func presenceOf(e policy.Endpoint, addrs []netip.Addr) runtime.Presence {
+	p := runtime.Presence{Addrs: addrs, Routes: !e.Guarded || len(e.Allowed) > 0}
+	for _, link := range e.Links {
+		p.Segments = append(p.Segments, link.Segment)
+	}
+	if e.ID == api.HostOwner { // it has links only if it is in a separate network
+		p.Segments = append(p.Segments, 0)
+	}
+	return p
 }
 
 // KernelChanges converts changes for runtime/netlink. An addition and a removal of the same address cancel out, as when it moves.

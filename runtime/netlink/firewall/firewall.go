@@ -50,8 +50,13 @@ type Firewall struct {
 	pods        map[podTable]*policyTable
 	segments    map[uint16]*Firewall
 	behind      map[uint16]bool // the segments that still have the policy before, see ContinuePolicy
+	census      runtime.Census
+	moved       map[uint16]bool // the results of Census.Put since the last ChangeMembers
+	whole       bool            // this segment has the whole policy, and not its share; the mutex of the host's Firewall guards it
 	gate        gate
 	observer    *Observer // nil while nothing is counted
+
+	counterNames []string // of the policy's rules; guarded by mu
 
 	unenforced atomic.Bool // see AllowUnenforced
 
@@ -80,6 +85,7 @@ func New(ns *netns.NS, bridge string, flowLimit uint32, log *slog.Logger) *Firew
 	}
 	fw.policy = &policyTable{fw: fw, log: log}
 	fw.behind = map[uint16]bool{}
+	fw.moved = map[uint16]bool{}
 	fw.obstructed = make(chan struct{}, 1)
 	fw.stirred.Store(true)
 	return fw

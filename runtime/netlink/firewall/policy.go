@@ -95,6 +95,10 @@ func (fw *Firewall) SetPolicy(p *runtime.Policy) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
 	first := fw.policy.generation == 0
+	fw.counterNames = nil
+	for i := 0; p != nil && i < len(p.Rules); i++ {
+		fw.counterNames = append(fw.counterNames, counterName(p.Rules[i].Text))
+	}
 	err := fw.policy.set(p)
 	if err != nil {
 		err = fmt.Errorf("set policy: %w", err)
@@ -117,13 +121,8 @@ func (fw *Firewall) HasPolicy() bool {
 func (fw *Firewall) ChangeMembers(list []runtime.PolicyChange) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
-	errs := []error{fw.policy.changeMembers(list)}
-	for number, s := range fw.segments {
-		if !fw.behind[number] {
-			errs = append(errs, s.ChangeMembers(list))
-		}
-	}
-	return errors.Join(errs...)
+	err := fw.policy.changeMembers(list)
+	return errors.Join(err, fw.changeSegments(list))
 }
 
 func (t *policyTable) changeMembers(list []runtime.PolicyChange) error {

@@ -5,6 +5,7 @@ import (
 	"hash/fnv"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"go4.org/netipx"
@@ -286,7 +287,8 @@ func isDynamic(set string) bool {
 	if slices.ContainsFunc(forgedSets, func(s nft.Set) bool { return s.Name == set }) {
 		return true
 	}
-	return slices.ContainsFunc(slices.Concat(dynamicKinds, denialKinds), func(kind string) bool { return set == kind+"4" || set == kind+"6" })
+	kind := strings.TrimRight(set, "46")
+	return len(kind) == len(set)-1 && (slices.Contains(dynamicKinds, kind) || slices.Contains(denialKinds, kind))
 }
 
 // fewNets is the number of interval bounds up to which they are compared one by one instead of through a set.

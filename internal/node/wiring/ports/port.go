@@ -184,11 +184,16 @@ func (t *table) unindex(k key) {
 func (t *table) find(s indexKey) []Port {
 	t.lookup.RLock()
 	defer t.lookup.RUnlock()
-	var out []Port
-	for _, k := range t.index[s] {
+	return sorted(t.at(t.index[s]))
+}
+
+// at returns the ports with some keys. The lock must be held.
+func (t *table) at(keys []key) []Port {
+	out := slices.Grow([]Port(nil), len(keys))
+	for _, k := range keys {
 		out = append(out, t.list[k])
 	}
-	return sorted(out)
+	return out
 }
 
 // in returns the port of a namespace in a segment.
@@ -209,15 +214,16 @@ func sorted(list []Port) []Port {
 	return list
 }
 
-func (t *table) filter(keep func(Port) bool) (out []Port) {
+func (t *table) filter(keep func(Port) bool) []Port {
 	t.lookup.RLock()
 	defer t.lookup.RUnlock()
-	for _, p := range t.list {
+	var keys []key // ports are large, so their list is allocated once
+	for k, p := range t.list {
 		if keep(p) {
-			out = append(out, p)
+			keys = append(keys, k)
 		}
 	}
-	return out
+	return t.at(keys)
 }
 
 // All lists the ports that have an interface.
