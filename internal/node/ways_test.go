@@ -36,6 +36,10 @@ func (b *breaker) Claim(ctx context.Context, c runtime.Container, segment uint16
 	return b.Claims.Claim(ctx, c, segment, late)
 }
 
+func (b *breaker) CheckLabels(ctx context.Context, labels map[string]string) error {
+	return b.Policy.CheckLabels(ctx, labels)
+}
+
 func (b *breaker) Admit(ctx context.Context, e policy.Endpoint, at runtime.Attachment) (func(), error) {
 	if b.step == "admit" {
 		return nil, errBroken

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
@@ -100,6 +101,17 @@ func (e *Engine) try(ctx context.Context, api *client.Client, do func(context.Co
 		_ = api.Close()
 	}
 	return replaced, err
+}
+
+// Silent reports whether the engine leaves a ping unanswered for some time, as it does while it restarts its containers.
+func (e *Engine) Silent(ctx context.Context, limit time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	api, err := e.dial(ctx)
+	if err == nil {
+		_ = api.Close()
+	}
+	return err != nil && ctx.Err() != nil
 }
 
 // DefaultEndpoint is Docker's default socket.

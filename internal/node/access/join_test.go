@@ -119,6 +119,8 @@ func (r *rig) fail(step string) error {
 	return nil
 }
 
+func (*rig) CheckLabels(context.Context, map[string]string) error { return nil }
+
 func (r *rig) Admit(_ context.Context, e policy.Endpoint, _ runtime.Attachment) (func(), error) {
 	if err := r.fail("admit"); err != nil {
 		return nil, err

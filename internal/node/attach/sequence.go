@@ -15,7 +15,6 @@ import (
 	"weave.example/weave/internal/util/wait"
 	"weave.example/weave/runtime"
 	"weave.example/weave/runtime/networks"
-	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/policy"
 )
 
@@ -46,6 +45,7 @@ type Segments interface {
 
 // Policy is the third step; see policies.Enforcer.
 type Policy interface {
+	CheckLabels(context.Context, map[string]string) error
 	Admit(context.Context, policy.Endpoint, runtime.Attachment) (done func(), err error)
 }
 
@@ -84,7 +84,6 @@ type Request struct {
 	Names     []string
 	NoNames   bool // not even those from dns-add are registered
 	Late      bool // the container runs whatever happens, so a copy of a single service only loses its names
-	Runs      bool // its program runs already, so a refusal for a label that cannot be read would leave it unrestricted
 	Unwired   bool // another program creates the interface, outside the policy
 	// Taken is called with the addresses, and again if they are taken anew. It may refuse, or wait for the host's own address. It may be nil.
 	Taken func(context.Context, []netip.Prefix) error
@@ -111,8 +110,8 @@ type Pending struct {
 // Prepare claims the service, takes the addresses and admits them to the policy. After an error nothing is left.
 func (s *Sequence) Prepare(ctx context.Context, r Request) (*Pending, error) {
 	p := &Pending{Request: r, names: s.Names, grants: s.grants, unclaim: func(context.Context) {}}
-	if r.Container != nil && !r.Late && !r.Runs {
-		if err := CheckLabels(*r.Container); err != nil {
+	if r.Container != nil && !r.Late {
+		if err := s.Policy.CheckLabels(ctx, r.Container.Labels); err != nil {
 			return nil, err
 		}
 	}
@@ -151,14 +150,6 @@ func (s *Sequence) Prepare(ctx context.Context, r Request) (*Pending, error) {
 		p.ends = append(p.ends, done)
 	}
 	return p, nil
-}
-
-// CheckLabels returns an error if a label that restricts a container's connections cannot be read.
-func CheckLabels(c runtime.Container) error {
-	if err := filter.CheckLabels(c.Labels); err != nil {
-		return api.Invalid(err.Error())
-	}
-	return nil
 }
 
 // take is the second step. No later one may wait for an address, because a join waits for them before its host gets any.

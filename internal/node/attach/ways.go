@@ -72,7 +72,6 @@ func (w *Ways) Join(ctx context.Context, at inventory.Location, r *inventory.Rec
 		Container: c,
 		Source:    &FromRange{Allocator: w.Addresses, Owner: at.Owner, Port: at.Target.HostPort(), Places: r.Places, Dual: w.Cfg.Addresses.Dual},
 		Names:     r.Names,
-		Runs:      c != nil && c.Dir == "" && !c.Shimmed(),
 		Late:      holder != "" && c != nil && c.Dir == "", // a hook, which knows the directory, comes before the program
 	})
 	if err != nil {

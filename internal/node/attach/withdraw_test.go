@@ -19,6 +19,8 @@ import (
 // slowSteps are the steps before and after the wiring of an interface.
 type slowSteps struct{ admit, register time.Duration }
 
+func (*slowSteps) CheckLabels(context.Context, map[string]string) error { return nil }
+
 func (s *slowSteps) Admit(context.Context, policy.Endpoint, runtime.Attachment) (func(), error) {
 	time.Sleep(s.admit)
 	return func() {}, nil

@@ -26,6 +26,11 @@ func (w *Watcher) Arrive(ctx context.Context, c runtime.Container) error {
 		return err
 	}
 	defer release()
+	if c.Joins { // first, because its labels count from Put on
+		if err := w.Ways.Sequence.Policy.CheckLabels(ctx, c.Labels); err != nil {
+			return err
+		}
+	}
 	w.identify(ctx, c)
 	w.Residents.Put(c)
 	r, known := w.Residents.Get(c.ID)

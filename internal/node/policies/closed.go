@@ -9,6 +9,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/node/addresses/members"
+	"weave.example/weave/runtime"
 	"weave.example/weave/stack/filter"
 	"weave.example/weave/stack/policy"
 )
@@ -31,6 +32,36 @@ func (l *Enforcer) require(ctx context.Context, check func(policy.Endpoint) erro
 		return err
 	}
 	return refusal
+}
+
+// CheckLabels returns an error if a label that restricts a container's connections cannot be read, or if the kernel would refuse its rules.
+// The caller must not show such a container to Endpoints, because refused rules close the bridge.
+func (l *Enforcer) CheckLabels(ctx context.Context, labels map[string]string) error {
+	if err := filter.CheckLabels(labels); err != nil {
+		return api.Invalid(err.Error())
+	}
+	if l.Bridge == nil || labels[filter.LabelFrom] == "" {
+		return nil
+	}
+	var r runtime.PolicyRefusal
+	if _, err := l.ask(ctx, inspection(func() { r = l.probeKernel() })); err != nil || r.Err == nil || r.Allowed {
+		return err
+	}
+	lapse := KernelLapse(r, "")
+	return fmt.Errorf("%w: %s; %s, or remove the label %s", api.ErrUnenforced, lapse.Cause, lapse.Remedy, filter.LabelFrom)
+}
+
+// probeKernel returns the kernel's refusal of an audit, which closes nothing. Beside rules that deny, it leaves the answer to checkInForce.
+func (l *Enforcer) probeKernel() runtime.PolicyRefusal {
+	if l.denies() {
+		return runtime.PolicyRefusal{}
+	}
+	if l.doc == nil {
+		audit, _ := filter.Parse(filter.Audited("default allow\n"))           // cannot fail
+		_ = l.Bridge.SetPolicy(KernelPolicy(audit, filter.NewMembers(audit))) // the refusal has the error
+		defer l.retry()                                                       // removes it
+	}
+	return l.Bridge.PolicyRefusalIn(0)
 }
 
 // checkAddresses returns an error if an endpoint of this host would have too many addresses with those of e.

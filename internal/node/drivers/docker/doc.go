@@ -28,8 +28,8 @@
 // stranded.go does. It resolves the names in its other networks itself: localnames.go knows them.
 //
 // Since Docker 29, dockerd forgets a container's network if its start fails after CreateEndpoint. So CreateEndpoint does all that may
-// refuse (Wiring.Lease), and Join fails only for a label that cannot be enforced (Wiring.HandOver). audit.go reports the containers that
-// lack a network all the same.
+// refuse (Wiring.Lease), and Join fails only for labels that cannot be read or enforced (Wiring.HandOver). audit.go reports the containers
+// that lack a network all the same.
 //
 // Updaters such as Watchtower recreate a container with its old MAC address, and any IP address. No host knows of that MAC address while the
 // container is stopped. So the drivers choose random ones, and announce them to the neighbours.

@@ -41,6 +41,9 @@ func (w wiring) Alias(engineID, id string) { w.Networks.Alias(engineID, id) }
 
 // Lease leaves the interface guarded and under the policy, as that of an unknown container. So it is safe even if this daemon misses Join.
 func (w wiring) Lease(ctx context.Context, r ports.Request, from attach.Source, container string) error {
+	if !w.engine.Connected() && w.engine.Local() && !w.engine.Listens() { // Join would refuse it at a higher price
+		return fmt.Errorf("%w: %s; see 'weave status'", errNoAPI, w.engine.Reason())
+	}
 	v6 := slices.ContainsFunc(r.Endpoint.Addresses, func(p netip.Prefix) bool { return p.Addr().Is6() })
 	if mtu := r.FitMTU(w.Bridge.MTU()); v6 && mtu < runtime.MinIPv6MTU { // dockerd would fail after Join
 		return fmt.Errorf("IPv6 needs an MTU of %d, and this network has %d: launch weave with a larger --mtu, or use a network without --ipv6", runtime.MinIPv6MTU, mtu)
@@ -72,13 +75,8 @@ func (w wiring) HandOver(ctx context.Context, id, sandbox string, segment uint16
 	if first { // dockerd fails if a route already exists. Ports.Moved adds those of further interfaces
 		j.Routes = w.Bridge.LeaseRoutes(p.MulticastRoute)
 	}
-	w.preview(p.Endpoint)
-	err = w.Ways.Introduce(ctx, p, t)
-	if refusal := w.refuseLabels(id, t, err); refusal != nil {
-		return j, refusal
-	}
-	if err != nil {
-		w.Log.Warn("cannot put the policy in force for a container; trying again when it runs", "endpoint", id, "err", err)
+	if err := w.introduce(ctx, p, t); err != nil {
+		return j, err
 	}
 	// Since Docker 28 the namespace exists by now, and dockerd waits. Earlier versions create it after Join.
 	w.Ways.Enter(p, t)

@@ -52,7 +52,7 @@ type stranded struct {
 func newStranded(st *store.Store, drivers []string, log *slog.Logger) *stranded {
 	s := &stranded{store: st, log: log, refused: make(chan struct{}, 1), taken: map[string]dockerd.Failure{}, texts: []string{
 		plugin.TextAbsent, plugin.TextSlow, errStartsAlone.Error(), addresses.TextNoAddress, addresses.TextNoClaim, store.ErrSlow.Error(),
-		api.ErrUnenforced.Error(), textRepeats, addresses.TextOwned, addresses.TextTaken, addresses.TextBypassed,
+		api.ErrUnenforced.Error(), textRepeats, addresses.TextOwned, addresses.TextTaken, addresses.TextBypassed, errNoAPI.Error(),
 	}}
 	for _, driver := range drivers {
 		s.texts = append(s.texts, "plugin "+strconv.Quote(driver), driver+".sock")
