@@ -3,6 +3,8 @@ package netnstests
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -105,6 +107,42 @@ func TestRefusedPolicyCloses(t *testing.T) {
 	isOpen()
 	g.attach(t)
 	says("denied traffic may pass")
+}
+
+// bridgeCloses is in the log once a daemon has closed a bridge.
+const bridgeCloses = "the bridge passes no traffic"
+
+// A container whose label the kernel would refuse does not start, and the others do not notice.
+func TestRefusedLabelClosesNothing(t *testing.T) {
+	area.In(t, area.Hosts)
+	t.Parallel()
+	h := mesh(t, lab.Config{Hosts: 1}).Hosts[0]
+	web := container(t, h, "10.2.1.1/24")
+	c, err := h.NewContainer()
+	must(t, err)
+	db := &figure{name: "db", labels: map[string]string{"weave.cidr": "10.2.1.2/24", "weave.allow-from": "10.2.1.1 icmp"}}
+	start := func() error { return (&modelHost{runDir: h.RunDir}).hook(db, c.PID, "creating") }
+	relent := refusePolicy(t, h.NS)
+	isRefused := func(when string) {
+		t.Helper()
+		if err := start(); err == nil || !strings.Contains(err.Error(), "remove the label weave.allow-from") {
+			t.Errorf("%s: got %v, want a refusal of the label", when, err)
+		}
+		if log := run(t, h, "log"); strings.Contains(log, bridgeCloses) {
+			t.Errorf("%s: the bridge was closed:\n%s", when, log)
+		}
+	}
+	isRefused("without a policy")
+	prints(t, "^no policy: everything is allowed$", h.Weave, "policy", "status")
+	file := filepath.Join(t.TempDir(), "policy")
+	must(t, os.WriteFile(file, []byte("default deny\n"), 0o644))
+	mentions(t, h.Weave("policy", "set", "--audit", file), "the kernel refuses")
+	isRefused("under an audit")
+	run(t, h, "policy", "clear")
+
+	relent()
+	must(t, start())
+	pings(t, web, "10.2.1.2", soon)
 }
 
 func TestAddressesBeyondThePolicy(t *testing.T) {

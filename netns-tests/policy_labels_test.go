@@ -6,10 +6,13 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"net/http/httputil"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -275,22 +278,108 @@ func (s *labelSite) otherWays(t *testing.T) {
 		restricted(h, fmt.Sprint("member", i), "--pod pod")
 	}
 
-	// Docker runs these two before weave can refuse them.
+	// Docker runs these before weave can refuse them.
 	docker := s.hosts[0]
-	good(t, docker.client("run", "-d", "--name", "late", "--label", "weave=true", "--label", "weave.allow-out=nope", lab.ImageName))
-	good(t, docker.client("run", "-d", "--name", "side", "--network", "container:edge-traefik-1", "--label", "weave.allow_out=*", lab.ImageName, "sleep", "99"))
-	for _, name := range []string{"late", "side"} {
-		prints(t, "the container "+name+" is denied connections", docker.weave, "status")
-		bad(t, docker.in(name)("ping", "-c1", "-W1", internet), "not permitted")
+	const sidecar = "--network container:edge-traefik-1 "
+	const shared, late = "put them on that other container", "create it in a weave network"
+	bad(t, run(proxied, "sidecar", sidecar), shared)
+	for flags, remedy := range map[string]string{
+		"-l weave=true -l weave.allow-out=none": late,
+		"-l weave=true -l weave.allow-from=tcp": "cannot be read",
+		sidecar + "-l weave.allow-from=web":     shared,
+		sidecar + "-l weave.allow_out=*":        shared,
+	} {
+		good(t, docker.client(words("run -d --restart always --name late %s %s sleep 99", flags, lab.ImageName)...))
+		prints(t, "^exited 137$", docker.client, "inspect", "-f", "{{.State.Status}} {{.State.ExitCode}}", "late")
+		prints(t, "kills the container late .*"+remedy, docker.weave, "report", "-f", "{{.Problems}}")
+		good(t, docker.client("rm", "late"))
+		prints(t, "^0$", docker.weave, "report", "-f", "{{len .Problems}}")
 	}
-	good(t, docker.client("rm", "-f", "late", "side"))
 	succeeds(t, docker.in("edge-traefik-1"), "ping", "-c1", "-W1", internet)
+
+	// An attach is in time for a container without a network, and for weave.allow-from.
+	for name, flags := range map[string]string{
+		"alone": "--network none -l weave.allow-out=none", "closed": "-l weave.allow-from=none", "bridged": "-l weave.allow-out=none",
+	} {
+		good(t, docker.client(words("run -d --name %s %s %s", name, flags, lab.ImageName)...))
+	}
+	good(t, docker.weave("attach", "alone"))
+	good(t, docker.weave("attach", "closed"))
+	bad(t, docker.weave("attach", "bridged"), late)
+
+	// The next daemon kills what has started meanwhile, and nothing else.
+	good(t, docker.weave("stop"))
+	good(t, docker.client(words("run -d --name unseen -l weave=true -l weave.allow-out=none %s", lab.ImageName)...))
+	good(t, docker.weave("launch", "--resume"))
+	prints(t, "^exited running running running$", func(names ...string) lab.Result {
+		return docker.Run("sh", "-c", "docker inspect -f {{.State.Status}} "+strings.Join(names, " ")+" | xargs")
+	}, "unseen", "alone", "closed", "shop-db-1")
+	good(t, docker.client("rm", "-f", "unseen", "alone", "closed", "bridged"))
+
+	// Podman's hook reads labels in the events. Without them it learns too late.
+	user := s.hosts[2]
+	good(t, user.client("--events-backend", "none", "run", "-d", "--name", "unlogged", "--network", "proxy", label, lab.ImageName))
+	prints(t, "^137$", user.client, "inspect", "-f", "{{.State.ExitCode}}", "unlogged")
+	prints(t, "It is killed; create it again", user.weave, "log")
 
 	root := s.hosts[1]
 	good(t, root.client("run", "-d", "--name", "bridged", label, lab.ImageName))
 	prints(t, "bridged is in none of weave's networks", root.weave, "status")
+	good(t, root.client("run", "-d", "--name", "member", "--pod", "pod", label, lab.ImageName))
 	good(t, root.weave("stop"))
 	bad(t, run(root, "unannounced", "--pod pod"), "weave is not running")
+	good(t, root.weave("launch", "--resume"))
+	bad(t, root.weave("attach", "bridged"), late)
+	bad(t, root.in("member")("ping", "-c1", "-W1", internet), "not permitted") // the hook has held it back, so it runs on
+}
+
+// A host's first labelled container waits until Docker reveals its labels, or does not start.
+func TestDockerLabelsComeFirst(t *testing.T) {
+	area.In(t, area.Docker)
+	t.Parallel()
+	m := dockers(t, 1)[0]
+	good(t, m.Docker("network", "create", "--driver", "weavemesh", "shop"))
+	good(t, m.Docker("run", "-d", "--name", "user", "--stop-timeout", "0", "--net", "shop", lab.ImageName)) // it keeps the network
+	create := func(name, label string) {
+		good(t, m.Docker("create", "--name", name, "--net", "shop", "--label", label, lab.ImageName, "ping", "-c1", "-W1", internet))
+	}
+	create("first", "weave.allow-out=none")
+	good(t, m.Weave("stop"))
+	userRun(t, m.Weave("launch", "--docker-api", "unix:///run/slow.sock"))
+	bad(t, m.Docker("start", "first"), "cannot reach Docker's API")
+
+	// This API answers late, and has no events. So weave never learns that a container runs.
+	var broken atomic.Bool
+	docker := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: "docker"})
+	docker.Transport = clientOf(m.Path("/run/docker.sock")).Transport
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		preview := strings.Contains(r.URL.Path, "/networks/")
+		if strings.HasSuffix(r.URL.Path, "/events") || preview && broken.Load() {
+			http.Error(w, "out of order", http.StatusInternalServerError)
+			return
+		}
+		if preview {
+			<-time.After(3 * time.Second)
+		}
+		docker.ServeHTTP(w, r)
+	})}
+	l, err := net.Listen("unix", m.Path("/run/slow.sock"))
+	must(t, err)
+	go func() { _ = server.Serve(l) }() // until Close
+	t.Cleanup(func() { _ = server.Close() })
+	bad(t, m.Docker("start", "--attach", "first"), "not permitted")
+
+	// Rules that the kernel refuses never reach the bridge.
+	refusePolicy(t, m.Host.NS)
+	create("closed", "weave.allow-from=none")
+	bad(t, m.Docker("start", "closed"), "remove the label weave.allow-from")
+	if log := good(t, m.Weave("log")); strings.Contains(log, bridgeCloses) {
+		t.Errorf("the bridge was closed:\n%s", log)
+	}
+
+	broken.Store(true)
+	create("second", "weave.allow-out=none")
+	bad(t, m.Docker("start", "second"), "out of order")
 }
 
 // Before Docker 28 a container has its namespace too late for weave.allow-out. The other label holds.

@@ -1,6 +1,7 @@
 package runtime
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -19,6 +20,10 @@ var ownLabels = []string{LabelAttach, LabelAddresses, LabelHostname, LabelMAC, L
 
 // Restricted reports whether a container has LabelFrom or LabelOut.
 func Restricted(labels map[string]string) bool { return labels[LabelFrom]+labels[LabelOut] != "" }
+
+// ErrSharedLabel refuses a Restricted container that joins another's namespace without a hook.
+var ErrSharedLabel = errors.New("the labels " + LabelFrom + " and " + LabelOut + " cannot hold from the first packet of a container that " +
+	"shares another's network, because its engine starts it without asking weave; put them on that other container")
 
 // KeepsResolvers reports whether the labels of a container forbid changing its name servers.
 func KeepsResolvers(labels map[string]string) bool {

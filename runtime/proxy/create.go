@@ -41,6 +41,9 @@ func (x *exchange) create(body []byte) ([]byte, *reply) {
 	}
 	cr := creation{config: config, name: strings.TrimPrefix(x.call.query.Get("name"), "/")}
 	asked, imageName, err := cr.read()
+	if err == nil && asked.Shares() && runtime.Restricted(asked.Labels) {
+		return nil, failure(x.call, http.StatusBadRequest, runtime.ErrSharedLabel.Error())
+	}
 	if err != nil || asked.OnHost() || asked.Shares() || imageName == "" {
 		return body, nil
 	}
@@ -146,6 +149,10 @@ func (cr *creation) rewrite(cfg Config, wanted runtime.Container, img image) ([]
 	cr.config.set("Entrypoint", cmd.Entrypoint)
 	if len(cmd.Cmd) > 0 {
 		cr.config.set("Cmd", cmd.Cmd)
+	}
+	restricted := wanted.Labels[runtime.LabelOut]+img.Labels[runtime.LabelOut] != ""
+	if limit, _ := wanted.Getenv(runtime.EnvWait); restricted && limit == "" { // the shim must not give up and run the program
+		cr.config.set("Env", append(wanted.Env, runtime.EnvWait+"=0"))
 	}
 	if err := bind(cr.host, cfg.Shim.Dir, cfg.Shim.Relabel); err != nil {
 		return nil, err

@@ -150,6 +150,9 @@ func FuzzCreate(f *testing.F) {
 			t.Fatalf("%v: %s", err, out)
 		}
 		ours := []string{"Entrypoint", "Cmd", "HostConfig", "Hostname", "Domainname"}
+		if wanted, _, _ := (&creation{config: before}).read(); wanted.Labels[runtime.LabelOut] != "" {
+			ours = append(ours, "Env")
+		}
 		for k, v := range before {
 			if !has(ours, k) && !sameJSON(v, after[k]) {
 				t.Errorf("%s: %s became %s", k, v, after[k])

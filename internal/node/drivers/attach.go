@@ -40,6 +40,9 @@ func (v *Verbs) Attach(ctx context.Context, req api.AttachRequest) (api.AttachRe
 	holder := p.Owner // a plain namespace is held too, or a join would take it for idle
 	if p.Container != nil {
 		holder = p.Container.ID
+		if err := v.checkLate(*p.Container, p.Target); err != nil {
+			return api.AttachReply{}, err
+		}
 	}
 	release, err := v.Records.Hold(ctx, holder)
 	if err != nil {

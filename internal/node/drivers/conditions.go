@@ -32,6 +32,7 @@ const checkPause = 50 * time.Millisecond
 // conditions tracks the running containers that could not be attached, or whose interface does not work.
 type conditions struct {
 	failed   sync.Map // a *condition by the ID of a container whose last attempt has failed
+	refused  sync.Map // likewise for a container that was killed for its labels
 	problems atomic.Pointer[[]problem]
 
 	// CleanUp owns the following.
@@ -176,10 +177,13 @@ func (w *Watcher) Describe(_ context.Context, d *api.Description) {
 			texts = append(texts, p.text)
 		}
 	}
+	for _, f := range w.conditions.refused.Range {
+		texts = append(texts, f.(*condition).text)
+	}
 	for _, r := range w.Residents.All() {
 		if runtime.Restricted(r.Labels) && !r.Down && len(w.Ports.Around(r.Namespace)) == 0 && w.Ports.StillRunning(r.Namespace) {
 			texts = append(texts, fmt.Sprintf("the container %s is in none of weave's networks, so its label %s or %s restricts nothing, "+
-				"unless it was in one since its start; put it in one, or remove the label", r.Name, runtime.LabelFrom, runtime.LabelOut))
+				"unless it was in one since its start; create it in one, or remove the label", r.Name, runtime.LabelFrom, runtime.LabelOut))
 		}
 	}
 	slices.Sort(texts)

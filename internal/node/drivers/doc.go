@@ -6,6 +6,7 @@
 //     its record says, or else as its labels and variables request (runtime.RequestOf). A restart of the daemon repeats that for all running
 //     containers, and does not disturb them.
 //   - A container that joins an attached namespace becomes a member of its endpoint (members.go).
+//   - A container whose labels cannot hold from its first packet is killed (late.go).
 //   - CleanUp releases what any way in has left behind. A running container that could not be attached, or whose interface does not work, is a
 //     problem of the host (conditions.go).
 //

@@ -79,6 +79,11 @@ func (w *Watcher) Run(ctx context.Context) error {
 
 // Lost implements inventory.EngineHandler.
 func (w *Watcher) Lost(ctx context.Context, e *inventory.Engine) {
+	for id, f := range w.conditions.refused.Range {
+		if f.(*condition).container.Engine == e.Name { // its removal would go unnoticed
+			w.conditions.refused.Delete(id)
+		}
+	}
 	if e.NoService != nil {
 		w.Health.ForgetPauses(ctx, e)
 	}
@@ -321,6 +326,7 @@ func (w *Watcher) awaitVanished(ctx context.Context, owner string) error {
 // removed deletes a container's record and frees its addresses at once.
 func (w *Watcher) removed(ctx context.Context, e *inventory.Engine, id string) error {
 	w.driverOf(e.Name).Ended(id)
+	w.conditions.refused.Delete(id)
 	w.conditions.failed.Delete(id)
 	_ = w.review(ctx, id) // FollowMembers repeats it
 	r, ok := w.Records.Get(id)

@@ -108,6 +108,9 @@ func (w *Watcher) joinStarted(ctx context.Context, c runtime.Container) (err err
 	if err := w.driverOf(c.Engine).Started(ctx, c); err != nil {
 		return err
 	}
+	if err := w.refuseLate(ctx, c); err != nil {
+		return err
+	}
 	if err := w.joinNow(ctx, c, false); err != nil {
 		return err
 	}

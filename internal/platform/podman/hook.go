@@ -312,6 +312,14 @@ func (r *hookRunner) attachLater(ctx context.Context, h *hookContainer, task lat
 	if err != nil {
 		return fmt.Sprintf("cannot read its labels, so it runs without the network even if they ask for it: %s; %v. Use an annotation instead", task.Unseen, err)
 	}
+	if runtime.Restricted(h.request.Labels) && !runtime.Restricted(task.State.Labels) {
+		const late = "its labels restrict it, but could not be read before its start: "
+		_, err := runPodman(ctx, "kill", h.ID)
+		if err == nil {
+			return late + task.Unseen + ". It is killed; create it again, with Podman's event log on"
+		}
+		r.reportTrouble(h, late+"cannot kill it: "+err.Error())
+	}
 	wanted, err := hook.Wanted(h.request)
 	if err != nil {
 		return failed + err.Error()

@@ -19,6 +19,7 @@ import (
 
 	"weave.example/weave/internal/api"
 	"weave.example/weave/internal/api/client"
+	"weave.example/weave/runtime"
 	"weave.example/weave/stack/filter"
 )
 
@@ -35,7 +36,7 @@ func (r *hookRunner) findLabels(ctx context.Context, h *hookContainer) (found ap
 	switch {
 	case errors.Is(err, errRenames):
 		labels = filter.Doubted(labels, filter.UnknownNames)
-	case err != nil && found.Known:
+	case err != nil && (found.Known || runtime.Restricted(found.Labels)):
 		return found, err
 	case err != nil:
 		labels = filter.Doubted(nil, filter.UnknownNames, filter.UnknownLabels)
