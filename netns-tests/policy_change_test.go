@@ -118,4 +118,11 @@ func TestPolicySetSaysWhatChanges(t *testing.T) {
 		t.Errorf("a dry run has replaced %s", version)
 	}
 	says(h[0].Policy(shop), difference+"lost all incoming connections: infra/etcd\nlost all outgoing connections: infra/etcd\n")
+
+	// Only db is left without any way out.
+	const outside = "allow web -> 203.0.113.7 tcp 443\ndeny * -> 0.0.0.0/0 udp\ndeny web,db -> 0.0.0.0/0\n"
+	closing := strings.Replace(shop, "default", outside+"default", 1)
+	mentions(t, h[0].Weave("policy", "set", "--dry-run", policyFile(t, closing)), "\nwould lose all connections to the outside: shop/db\n")
+	mentions(t, h[0].Policy(closing), "\nlost all connections to the outside: shop/db\n")
+	says(h[0].Policy(closing), "the statements are those of the enforced policy\n")
 }

@@ -43,6 +43,7 @@ type PolicyChange struct {
 	Reordered      bool     // the rules that stay have another order
 	NoIncoming     []string // the running services that lose all connections to them
 	NoOutgoing     []string // those that lose all connections from them
+	NoOutside      []string // those that lose all connections to addresses outside weave's networks
 	Incomplete     bool     // time ran out before all services were examined
 	Doubts         []string // the warnings of SetPolicy that need no other host
 }

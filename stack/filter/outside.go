@@ -51,6 +51,16 @@ func (m *Members) Concerning(rules []OutRule, own []netip.Prefix) []OutRule {
 	}))
 }
 
+// ConnectsOut reports whether the policy may allow an endpoint with some addresses a connection to the outside. Only a deny rule for all
+// of IPv4 and all protocols excludes that, so true is no promise.
+func (m *Members) ConnectsOut(own []netip.Prefix) bool {
+	rules := m.Concerning(m.doc.OutRules(), own)
+	i := slices.IndexFunc(rules, func(r OutRule) bool {
+		return r.Action == Allow || len(r.Protos) == 0 && slices.Contains(r.Nets, everywhere[0])
+	})
+	return i < 0 || rules[i].Action == Allow
+}
+
 // upToDenial drops the rules after the last that denies. They change nothing.
 func upToDenial(list []OutRule) []OutRule {
 	for len(list) > 0 && list[len(list)-1].Action == Allow {

@@ -42,20 +42,36 @@ func (l *Enforcer) previewPolicy(ctx context.Context, q api.PolicySource) (chang
 
 	ctx, cancel := context.WithTimeout(ctx, previewTime)
 	defer cancel()
-	entries := l.Table.Directory().Entries
+	peers, services := interfacesOf(l.Table.Directory().Entries)
 	before := l.membersOf(enforced)
 	after := l.membersOf(doc)
-	change.NoIncoming = losers(ctx, entries, before, after, true)
-	change.NoOutgoing = losers(ctx, entries, before, after, false)
+	losers := func(has func(*filter.Members, api.Interface) bool) (lost []string) { // without those that it has no time for
+		for _, service := range slices.Sorted(maps.Keys(services)) {
+			under := func(m *filter.Members) bool {
+				return slices.ContainsFunc(services[service], func(i api.Interface) bool { return ctx.Err() != nil || has(m, i) })
+			}
+			if !under(after) && under(before) && ctx.Err() == nil {
+				lost = append(lost, service)
+			}
+		}
+		return lost
+	}
+	connects := func(inbound bool) func(*filter.Members, api.Interface) bool {
+		return func(m *filter.Members, i api.Interface) bool {
+			return slices.ContainsFunc(i.Addresses, func(p netip.Prefix) bool { return m.Connects(p.Addr(), peers[i.Segment], inbound) })
+		}
+	}
+	change.NoIncoming = losers(connects(true))
+	change.NoOutgoing = losers(connects(false))
+	change.NoOutside = losers(func(m *filter.Members, i api.Interface) bool { return m.ConnectsOut(i.Addresses) })
 	change.Incomplete = ctx.Err() != nil
 	return change, nil
 }
 
-// losers returns the sorted services that have connections in one direction before a change, and none after it. It omits those that it has
-// not examined when ctx ends.
-func losers(ctx context.Context, entries []directory.Entry, before, after *filter.Members, inbound bool) (lost []string) {
-	peers := map[uint16][]netip.Addr{} // by segment
-	services := map[string][]api.Interface{}
+// interfacesOf returns the addresses in each segment, and the interfaces of each service.
+func interfacesOf(entries []directory.Entry) (peers map[uint16][]netip.Addr, services map[string][]api.Interface) {
+	peers = map[uint16][]netip.Addr{}
+	services = map[string][]api.Interface{}
 	for _, e := range entries {
 		for _, i := range e.Interfaces {
 			for _, p := range i.Addresses {
@@ -67,15 +83,5 @@ func losers(ctx context.Context, entries []directory.Entry, before, after *filte
 			services[name] = append(services[name], e.Interfaces...)
 		}
 	}
-	connects := func(m *filter.Members, service string) bool {
-		return slices.ContainsFunc(services[service], func(i api.Interface) bool {
-			return slices.ContainsFunc(i.Addresses, func(p netip.Prefix) bool { return ctx.Err() != nil || m.Connects(p.Addr(), peers[i.Segment], inbound) })
-		})
-	}
-	for _, service := range slices.Sorted(maps.Keys(services)) {
-		if !connects(after, service) && connects(before, service) && ctx.Err() == nil {
-			lost = append(lost, service)
-		}
-	}
-	return lost
+	return peers, services
 }

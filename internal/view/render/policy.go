@@ -103,6 +103,9 @@ func PolicyChange(c api.PolicyChange, enforced bool) string {
 	if len(c.NoOutgoing) > 0 {
 		lines = append(lines, lose+" all outgoing connections: "+OneLine(strings.Join(c.NoOutgoing, ", ")))
 	}
+	if len(c.NoOutside) > 0 {
+		lines = append(lines, lose+" all connections to the outside: "+OneLine(strings.Join(c.NoOutside, ", ")))
+	}
 	if c.Incomplete {
 		lines = append(lines, "there are too many services to examine all; ask 'weave policy test' about the others")
 	}
