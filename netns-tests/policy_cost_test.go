@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -52,23 +53,79 @@ func (p networkPair) nft(t *testing.T, network int, command string) lab.Result {
 	return p.host.Run(t.Context(), nil, "", "nsenter", "--net="+segment, "nft", command)
 }
 
-// With 32 networks and 4,001 rules the daemon answers while it writes the tables, starts again after a crash, and takes a policy clear.
-// Each command overtakes the one before, so only a few of the tables are ever written.
+// largestPolicy returns a policy with the most rules, groups and bytes. A quarter of its groups have members in all networks. Only 256 rules
+// name one, because a table in which all do takes the kernel seconds.
+func largestPolicy() string {
+	const most, size, last = 4096, 192 << 10, "default deny\n"
+	var text strings.Builder
+	for i := range most {
+		group := "g" + strconv.FormatInt(int64(i), 36)
+		criterion := []string{"peer *", fmt.Sprint("label k", i%1000), fmt.Sprint("name c", i%20), fmt.Sprint("name n", i%500)}[i%4]
+		from := "*"
+		if i < 256 {
+			from = group
+		}
+		fmt.Fprintf(&text, "group %s %s\nallow %s -> * tcp %d\n", group, criterion, from, 1000+i)
+	}
+	return text.String() + strings.Repeat("#", size-text.Len()-len(last)-1) + "\n" + last
+}
+
+// startLabelled starts containers that each have their own weave.allow-from. The first three have the most entries, labels and names.
+func startLabelled(t *testing.T, h *lab.Host, count int) {
+	t.Helper()
+	list := func(n int, separator string, item func(int) string) string {
+		items := make([]string, n)
+		for i := range items {
+			items[i] = item(i)
+		}
+		return strings.Join(items, separator)
+	}
+	longest := func(peer string) string {
+		return list(64, ";", func(entry int) string {
+			return list(64, ",", func(i int) string { return fmt.Sprintf(peer, entry, 2*i) }) + fmt.Sprint(" tcp ", 100+entry)
+		})
+	}
+	for i := range count {
+		labels := map[string]string{"weave.cidr": fmt.Sprintf("10.3.0.%d/24", i+1), "weave.allow-from": fmt.Sprint("c* tcp ", 1+i)}
+		switch i {
+		case 0:
+			labels["weave.allow-from"] = longest("p%d-%d")
+			for k := 0; len(labels) < 1024; k++ {
+				labels[fmt.Sprint("k", k)] = ""
+			}
+		case 1:
+			labels["weave.allow-out"] = longest("198.18.%d.%d")
+			labels["weave.allow-addresses"] = list(32, ",", func(n int) string { return fmt.Sprint("192.168.7.", 2*n) })
+		case 2:
+			labels["weave.name"] = list(500, " ", func(n int) string { return fmt.Sprint("n", n) }) // each counts with and without the domain
+		}
+		c, err := h.NewContainer()
+		must(t, err)
+		must(t, (&modelHost{runDir: h.RunDir}).hook(&figure{number: i, name: fmt.Sprint("c", i), labels: labels}, c.PID, "creating"))
+	}
+}
+
+// At the limits of the policy, of labels and of a container's networks, the daemon answers while it writes the tables, starts again after a
+// crash, and takes a policy clear. Each command overtakes the one before, so only a few of the large tables are ever written. The limit of
+// 20,000 containers is left out, because they take too long to start.
 func TestPolicyInManyNetworks(t *testing.T) {
 	area.In(t, area.Long)
 	t.Parallel()
+	const watchdog = time.Minute // the unit's WatchdogSec
 	h := mesh(t, lab.Config{Hosts: 1}).Hosts[0]
-	p := newNetworkPair(t, h, 32)
+	startLabelled(t, h, 20)
+	p := newNetworkPair(t, h, 64)
 	good(t, h.Policy("default deny\n"))
-	var large strings.Builder
-	for i := range 4001 {
-		fmt.Fprintf(&large, "allow 10.2.0.0/16 -> * tcp %d\n", 1000+i)
+	large := largestPolicy()
+	daemon := func() int {
+		pid, err := h.DaemonPID()
+		must(t, err)
+		return pid
 	}
-	large.WriteString("default deny\n")
-	answersMeanwhile := func(when string) {
+	answersMeanwhile := func(when string, usedBefore time.Duration) {
 		t.Helper()
-		eventually(t, settle, func() error {
-			if r := h.Weave("policy", "show"); r.Stdout != large.String() {
+		eventually(t, watchdog, func() error {
+			if r := h.Weave("policy", "show"); r.Stdout != large {
 				return fmt.Errorf("%s: policy show prints %d bytes and %q, want the large policy", when, len(r.Stdout), r.Stderr)
 			}
 			if r := h.Weave("status"); r.RC != 0 {
@@ -76,8 +133,12 @@ func TestPolicyInManyNetworks(t *testing.T) {
 			}
 			return nil
 		})
+		if used := lab.ProcessorTime(daemon()) - usedBefore; used > watchdog/2 { // the clock would measure the other tests too
+			t.Errorf("%s: the daemon has answered after %v of processor time, want at most %v", when, used, watchdog/2)
+		}
 		for network := 1; network <= p.count; network++ {
-			if r := p.nft(t, network, "list chain bridge weave-policy rules4"); r.RC == 0 && !strings.Contains(r.Stdout, "dport") {
+			// Nothing listens there, and only the large policy lets the kernel say so.
+			if _, err := p.from.Dial(p.server(network)+":1000", time.Second); !errors.Is(err, syscall.ECONNREFUSED) {
 				must(t, p.denied(network))
 				return
 			}
@@ -85,15 +146,15 @@ func TestPolicyInManyNetworks(t *testing.T) {
 		t.Fatalf("%s: the daemon has answered only after it has written all tables", when)
 	}
 
+	used := lab.ProcessorTime(daemon())
 	set := make(chan lab.Result, 1)
-	go func() { set <- h.Policy(large.String()) }()
-	answersMeanwhile("during policy set")
-	pid, err := h.DaemonPID()
-	must(t, err, kill(pid))
+	go func() { set <- h.Policy(large) }()
+	answersMeanwhile("during policy set", used)
+	must(t, kill(daemon()))
 	if r := <-set; r.RC == 0 {
 		t.Errorf("policy set has succeeded before all networks had the policy: %v", r)
 	}
-	answersMeanwhile("after a crash")
+	answersMeanwhile("after a crash", 0)
 
 	run(t, h, "policy", "clear")
 	for network := 1; network <= p.count; network++ {
