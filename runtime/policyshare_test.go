@@ -29,7 +29,8 @@ func TestShareDecidesAlike(t *testing.T) {
 			l := look{from: rapid.SampledFrom(here).Draw(t, "from"), to: rapid.SampledFrom(append(here, planAddr(99))).Draw(t, "to")}
 			l.proto = append(like.Protos, 6)[0]
 			l.port = append(like.Ports, PortRange{80, 80})[0].First
-			if got, want := decides(share, l), decides(p, l); got != want {
+			want := decides(p, l)
+			if got := decides(share, l); got != want {
 				t.Fatalf("%v: %s decides, want %s", l, got, want)
 			}
 		}

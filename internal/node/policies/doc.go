@@ -62,6 +62,7 @@
 // A claim is what an endpoint asks for with the label weave.allow-from (claims.go). The rules of this host's claims precede those of the
 // policy in the same table or filter, so that both share one table of flows. A new claim is written like a new policy; a further replica
 // only changes members. Other hosts know a claim from the endpoint's labels, and use it to explain and to wait for confirmations.
+// CheckLabels precedes Admit. It tries an audit on the kernel, so that a refused label closes nothing.
 //
 // Traffic to the outside passes no bridge of weave. A runtime.Fence in the container's namespace therefore holds the rules of the label
 // weave.allow-out, and those of the policy that name addresses (fences.go). Admit returns once it is written.
