@@ -27,8 +27,10 @@ const (
 	pluginMark = "#plugin-"
 	// takeTimeout limits how long dockerd waits for an address that depends on other hosts.
 	takeTimeout = 4 * time.Second
-	// againTimeout limits the wait for an earlier address that has passed to another host.
-	againTimeout = time.Second
+	// promptTimeout limits the wait for another host's address if a different one would do.
+	promptTimeout = time.Second
+	// silentTime is how long an owner that has missed promptTimeout is asked last. It outlasts the detection of a failed host.
+	silentTime = time.Minute
 )
 
 // These are parts of the errors for an address that is not available yet.
@@ -82,6 +84,7 @@ type Subnets struct {
 	freeing sync.Mutex // one release at a time
 	stock   stock
 	revoked sync.Map // the keys of the addresses whose offers Revoke has ended, until dockerd names them again
+	silent  sync.Map // when an owner last missed promptTimeout, by its name
 
 	mu    sync.Mutex
 	pins  map[string]pin  // by holder
@@ -206,7 +209,7 @@ func (s *Subnets) TakeAgain(ctx context.Context, d ports.Driver, subnet, part ne
 		}
 		limit := takeTimeout
 		if !s.OwnsTicket(p) {
-			limit = againTimeout
+			limit = promptTimeout
 		}
 		limited, cancel := s.limitWait(ctx, limit)
 		got, err := s.Take(limited, d, subnet, part, p.Addr())
@@ -229,7 +232,8 @@ func isSparse(p netip.Prefix) bool { return hostBits(p) >= sparseBits }
 func (s *Subnets) pick6(ctx context.Context, t request) (netip.Addr, error) {
 	size := 1 << min(hostBits(t.part), surveyedBits)
 	own := size // the number of draws that accept only this host's tickets
-	taken := map[netip.Addr]bool{}
+	tried := map[netip.Addr]bool{}
+	var silent []netip.Addr
 	a := randomIn(t.part)
 	for i := 0; i < own+min(size, 128*tries) && ctx.Err() == nil; i++ {
 		a = a.Next()
@@ -237,16 +241,25 @@ func (s *Subnets) pick6(ctx context.Context, t request) (netip.Addr, error) {
 			a = t.part.Addr()
 		}
 		switch self, away := s.Addresses.Owner(t.of(a)); {
-		case !self && i < own || taken[a] || a == t.subnet.Addr() || s.withheld(a):
+		case !self && i < own || tried[a] || a == t.subnet.Addr() || s.withheld(a):
 		case i >= own && isSparse(t.part):
 			return a, nil
 		case !away:
-			if taken[a] = s.claim(ctx, t, a) != nil; !taken[a] {
+			switch s.claimPromptly(ctx, t, a) {
+			case nil:
 				return a, nil
+			case errOwnerAway:
+				silent = append(silent, a)
 			}
-			if len(taken) == 4*tries { // this host has few free tickets
+			tried[a] = true
+			if len(tried) == 4*tries { // this host has few free tickets
 				own = min(own, i+1)
 			}
+		}
+	}
+	for _, a := range silent {
+		if err := s.claim(ctx, t, a); !errors.Is(err, ErrInUse) {
+			return a, err
 		}
 	}
 	return netip.Addr{}, cmp.Or(ctx.Err(), fmt.Errorf("no free address was found in %s", t.part))
@@ -323,6 +336,26 @@ func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
 	return nil
 }
 
+// claimPromptly is like claim, but returns errOwnerAway if the address's owner does not answer within promptTimeout, or has not lately.
+// A host that has just failed still counts as reachable.
+func (s *Subnets) claimPromptly(ctx context.Context, t request, a netip.Addr) error {
+	if self, _ := s.Addresses.Owner(t.of(a)); self {
+		return s.claim(ctx, t, a)
+	}
+	part, _ := s.Addresses.View().SegmentAt(t.of(a))
+	if at, missed := s.silent.Load(part.Owner); missed && time.Since(at.(time.Time)) < silentTime {
+		return errOwnerAway
+	}
+	limited, cancel := s.limitWait(ctx, promptTimeout)
+	defer cancel()
+	err := s.claim(limited, t, a)
+	if err == nil || limited.Err() == nil || ctx.Err() != nil {
+		return err
+	}
+	s.silent.Store(part.Owner, time.Now())
+	return errOwnerAway
+}
+
 func (s *Subnets) unjudged(t request, a netip.Addr) string {
 	if s.Unjudged == nil || t.found {
 		return ""
@@ -330,9 +363,9 @@ func (s *Subnets) unjudged(t request, a netip.Addr) string {
 	return s.Unjudged(netip.PrefixFrom(a, t.subnet.Bits()))
 }
 
-// pick chooses a free address. It tries this host's free tickets, those that it uses for other addresses, those of reachable hosts, kept
-// addresses and the tickets of unreachable hosts, in that order. It searches upwards from the middle of the range and then downwards,
-// because users and Docker's own allocator prefer low addresses. An ephemeral host gets none that another keeps.
+// pick chooses a free address. It tries this host's free tickets, those that it uses for other addresses, those of hosts that answer
+// promptly, those of slow hosts, kept addresses and the tickets of unreachable hosts, in that order. It searches upwards from the middle of
+// the range and then downwards, because users and Docker's own allocator prefer low addresses. An ephemeral host gets none that another keeps.
 func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 	s.picking.Lock()
 	defer s.picking.Unlock()
@@ -382,17 +415,23 @@ func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 	polite := t
 	polite.spare = true
 	var theirs []netip.Addr // kept by their owners
-	for _, a := range queued {
-		if s.withheld(a) {
-			continue
+	for _, claim := range []func(context.Context, request, netip.Addr) error{s.claimPromptly, s.claim} {
+		var silent []netip.Addr
+		for _, a := range queued {
+			if s.withheld(a) {
+				continue
+			}
+			err := claim(ctx, polite, a)
+			switch refusal, refused := errors.AsType[*api.TakenError](err); {
+			case err == errOwnerAway:
+				silent = append(silent, a)
+			case !errors.Is(err, ErrInUse):
+				return a, err
+			case refused && refusal.User == "":
+				theirs = append(theirs, a)
+			}
 		}
-		err := s.claim(ctx, polite, a)
-		if !errors.Is(err, ErrInUse) {
-			return a, err
-		}
-		if refusal, is := errors.AsType[*api.TakenError](err); is && refusal.User == "" {
-			theirs = append(theirs, a)
-		}
+		queued = silent
 	}
 	for _, a := range slices.Concat(last, theirs, unreachable) {
 		if s.withheld(a) {
