@@ -237,7 +237,7 @@ func (l *Allocator) awaitPods(ctx context.Context) error {
 	case <-l.pods.known:
 		return nil
 	case <-ctx.Done():
-		return ctx.Err()
+		return context.Cause(ctx)
 	case <-time.After(podsTimeout):
 		const text = "the API server has not listed the pods yet, so their addresses are unknown: see 'weave policy status'"
 		return &api.Error{Kind: api.KindUnavailable, Text: text}

@@ -3,6 +3,7 @@ package addresses
 import (
 	"context"
 	"net/netip"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -78,4 +79,24 @@ func TestSilentOwner(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A request that runs out of time says so, and does not pass for one that the daemon's stop has ended.
+func TestTakeTimesOut(t *testing.T) {
+	for _, subnet := range []string{"172.18.0.0/24", "fd00::/120"} {
+		ring, _ := subnetstest.Rings()
+		ctx, cancel := context.WithCancelCause(t.Context())
+		cancel(context.DeadlineExceeded) // as limitWait does
+		_, err := open(lateRing{ring}).Offer(ctx, netip.MustParsePrefix(subnet), netip.Prefix{}, netip.Addr{}, nil)
+		if err == nil || !strings.HasSuffix(err.Error(), context.DeadlineExceeded.Error()) {
+			t.Errorf("in %s the error is %q, want a timeout", subnet, err)
+		}
+	}
+}
+
+// lateRing is an allocator that grants an address although the request has ended.
+type lateRing struct{ subnetstest.Ring }
+
+func (r lateRing) ClaimFor(ctx context.Context, ownerID string, p netip.Prefix, assume, container bool) error {
+	return r.Ring.ClaimFor(context.WithoutCancel(ctx), ownerID, p, assume, container)
 }

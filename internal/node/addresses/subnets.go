@@ -262,7 +262,7 @@ func (s *Subnets) pick6(ctx context.Context, t request) (netip.Addr, error) {
 			return a, err
 		}
 	}
-	return netip.Addr{}, cmp.Or(ctx.Err(), fmt.Errorf("no free address was found in %s", t.part))
+	return netip.Addr{}, cmp.Or(context.Cause(ctx), fmt.Errorf("no free address was found in %s", t.part))
 }
 
 // randomIn returns a random address of an IPv6 prefix.

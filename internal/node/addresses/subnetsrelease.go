@@ -40,7 +40,7 @@ func (s *Subnets) pinned(ctx context.Context, holder string, ask func(holder str
 	if err == nil && ctx.Err() != nil {
 		undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 		defer cancel()
-		err = errors.Join(ctx.Err(), s.Addresses.Free(undo, holder, ticket))
+		err = errors.Join(context.Cause(ctx), s.Addresses.Free(undo, holder, ticket))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

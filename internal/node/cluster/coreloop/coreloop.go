@@ -243,7 +243,7 @@ func (l *Loop[In, View, Reply]) put(ctx context.Context, c call[In, Reply]) erro
 	case <-l.ended:
 		return errEnded
 	case <-ctx.Done():
-		return ctx.Err()
+		return context.Cause(ctx)
 	}
 }
 
@@ -270,13 +270,13 @@ func (l *Loop[In, View, Reply]) Ask(ctx context.Context, request func(id uint64)
 	case <-ctx.Done():
 	}
 	if l.core.Cancel == nil {
-		return r, ctx.Err()
+		return r, context.Cause(ctx)
 	}
 	// The request may have succeeded already. The caller then gets the reply and must undo it.
 	end, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 	defer cancel()
 	if l.put(end, call[In, Reply]{in: l.core.Cancel(id)}) != nil {
-		return r, ctx.Err()
+		return r, context.Cause(ctx)
 	}
 	select {
 	case r = <-replies:
@@ -284,5 +284,5 @@ func (l *Loop[In, View, Reply]) Ask(ctx context.Context, request func(id uint64)
 	case <-l.ended:
 	case <-end.Done():
 	}
-	return r, ctx.Err()
+	return r, context.Cause(ctx)
 }
