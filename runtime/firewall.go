@@ -26,7 +26,7 @@ type Chain struct {
 	Place  Place // Foreign or ForeignInput
 	Family Family
 	Closed bool     // it drops or rejects packets that no rule matches
-	Docker bool     // Docker keeps its rules in it
+	Docker bool     // Docker keeps its rules in its table
 	Ours   []string // labels of weave's rules in it
 }
 

@@ -179,6 +179,16 @@ func TestOutletIPv6(t *testing.T) {
 	}
 }
 
+// Docker's chain is opened also if it has no jump to DOCKER-USER, as for IPv6 on Docker 20.10.
+func TestOutletIPv6WithoutUsersChain(t *testing.T) {
+	r := newOutletRig(t)
+	runNft(t, r.ns, "add table ip6 filter; add chain ip6 filter DOCKER; add chain ip6 filter FORWARD { type filter hook forward priority 0; policy drop; }")
+	r.fit(t)
+	if chain := runNft(t, r.ns, "list chain ip6 filter FORWARD"); !strings.Contains(chain, "from outlets") || !strings.Contains(chain, "to outlets") {
+		t.Errorf("the chain drops the outlets' packets: %s", chain)
+	}
+}
+
 // A bridge without IPv6 that replaces the gateway bridge is reported.
 func TestOutletOnOtherBridge(t *testing.T) {
 	r := newOutletRig(t)

@@ -11,6 +11,9 @@ import (
 	"weave.example/weave/runtime/netlink/nft"
 )
 
+// dockersChain marks the tables of iptables that Docker uses. DOCKER-USER does not: Docker 20.10 has none for IPv6.
+const dockersChain = "DOCKER"
+
 // PassGateway writes runtime.GatewayRules and the forwardings of published ports, or with on false removes them. It writes nothing before
 // the host table is wanted.
 func (fw *Firewall) PassGateway(on bool, published []runtime.Forwarding) error {
@@ -36,7 +39,7 @@ func (fw *Firewall) DockerFilters6() (bool, error) {
 		return false, err
 	}
 	for _, c := range chains {
-		if c.Table.Family == nft.FamilyIPv6 && (c.Name == "DOCKER" || c.Table.Name == "docker-bridges") {
+		if c.Table.Family == nft.FamilyIPv6 && (c.Name == dockersChain || c.Table.Name == "docker-bridges") {
 			return true, nil
 		}
 	}

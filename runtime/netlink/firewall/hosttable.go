@@ -244,9 +244,8 @@ func (fw *Firewall) readRules() (seen packetFilter, err error) {
 		}
 		watched[chainID{tableOf(c), c.Name}] = true
 		ours, theirs := fw.split(rules)
-		seen.Others = append(seen.Others, runtime.Chain{
-			Place: place, Family: family, Closed: closed(c, theirs), Docker: slices.ContainsFunc(theirs, jumpsToUsers), Ours: fw.labels(ours),
-		})
+		docker := slices.ContainsFunc(all, func(o *nftables.Chain) bool { return o.Name == dockersChain && tableOf(o) == tableOf(c) })
+		seen.Others = append(seen.Others, runtime.Chain{Place: place, Family: family, Closed: closed(c, theirs), Docker: docker, Ours: fw.labels(ours)})
 		seen.chains, seen.ours = append(seen.chains, c), append(seen.ours, ours)
 		seen.behind = append(seen.behind, jumpToUsers(theirs))
 	}
@@ -257,14 +256,11 @@ func (fw *Firewall) readRules() (seen packetFilter, err error) {
 // jumpToUsers returns the handle of the first rule if it leads to the chain in which Docker's users filter, and otherwise 0. Docker moves
 // that rule to the head at every start.
 func jumpToUsers(rules []*nftables.Rule) uint64 {
-	if len(rules) == 0 || !jumpsToUsers(rules[0]) {
+	toUsers := func(e expr.Any) bool { v, ok := e.(*expr.Verdict); return ok && v.Chain == "DOCKER-USER" }
+	if len(rules) == 0 || !slices.ContainsFunc(rules[0].Exprs, toUsers) {
 		return 0
 	}
 	return rules[0].Handle
-}
-
-func jumpsToUsers(r *nftables.Rule) bool {
-	return slices.ContainsFunc(r.Exprs, func(e expr.Any) bool { v, ok := e.(*expr.Verdict); return ok && v.Chain == "DOCKER-USER" })
 }
 
 // foreignPlace returns Foreign for a forward filter chain, ForeignInput for an input filter chain, and otherwise 0.
