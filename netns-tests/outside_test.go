@@ -3,6 +3,9 @@ package netnstests
 import (
 	"fmt"
 	"maps"
+	"net"
+	"net/http"
+	"net/netip"
 	"regexp"
 	"slices"
 	"strings"
@@ -80,6 +83,43 @@ func TestEngineOutside(t *testing.T) {
 			outsideTwins{name, startOutsideSite(t, h, true), startOutsideSite(t, h, false), map[string]string{}}.live(t)
 		})
 	}
+}
+
+// Before Docker 28 a program starts before its way out is fitted. Its first download still fits the LAN, and it gets IPv6 outwards.
+func TestDockerOutsideWithLateNamespace(t *testing.T) {
+	area.In(t, area.Older)
+	t.Parallel()
+	needs(t, "dockerd", "docker", "busybox", "nft")
+	ms := machines(t, 2)
+	s := &outsideSite{engineHost: engineHost{Machine: ms[0], engine: "docker"}, networks: map[string]bool{}}
+	s.surround(t, ms[1].Host)
+	must(t, s.StartDocker("--experimental", "--ip6tables"))
+	s.importImage(t)
+	s.launchWeave(t)
+	s.create(t, "dual")
+	var lan net.Listener
+	must(t, s.lan.Do(func() (err error) {
+		lan, err = net.Listen("tcp", "[::]:80")
+		return err
+	}))
+	defer lan.Close()
+	go http.Serve(lan, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write(make([]byte, 30000)) }))
+
+	download := func(network, before string, from netip.Addr) {
+		t.Helper()
+		program := fmt.Sprintf("%s timeout 10 wget -qO /dev/null http://%v; exit $?", before, netip.AddrPortFrom(from, 80)) // process 1 ignores the timeout
+		good(t, s.client("run", "--rm", "--net", network, lab.ImageName, "sh", "-c", program))
+	}
+	download("dual", "", atLAN[4])
+	download("dual", "timeout 10 sh -c 'until ip -6 route | grep -q default; do :; done';", atLAN[6])
+	must(t, s.Host.SetLinkMTU("eth0", cloudMTU))
+	download("weave", "", atLAN[4])
+	eventually(t, settle, func() error {
+		if rules := good(t, s.Run(words("nft list table inet weave")...)); strings.Contains(rules, "maxseg") {
+			return fmt.Errorf("the clamp outlasts the start:\n%s", rules)
+		}
+		return nil
+	})
 }
 
 type outsideTwins struct {

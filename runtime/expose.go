@@ -55,6 +55,8 @@ const (
 	NoTrack
 	// ByPort jumps to the PortChain of the packet's protocol and destination port, if there is one.
 	ByPort
+	// Clamp lowers the MSS of a TCP handshake to fit the rule's MTU.
+	Clamp
 )
 
 // Rule is one rule of the packet filter. Zero fields match every packet.
@@ -79,6 +81,7 @@ type Rule struct {
 	Uninvited            bool           // neither Established nor DNATed
 	DockerOnly           bool           // of the Foreign chains, only Docker's gets it
 	To                   netip.AddrPort // target of DNAT
+	MTU                  int            // for Clamp
 	Verdict              Verdict
 }
 

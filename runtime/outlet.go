@@ -1,6 +1,7 @@
 package runtime
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 )
@@ -88,6 +89,11 @@ func sparingProxy(r Rule) Rule {
 		r.NotSource = linkLocal6
 	}
 	return r
+}
+
+// GatewayClamp returns the rule that keeps new TCP connections through GatewayBridge to an MTU.
+func GatewayClamp(mtu int) Rule {
+	return Rule{Place: Forward, Label: fmt.Sprint("outlets within MTU ", mtu), In: GatewayBridge, MTU: mtu, Verdict: Clamp}
 }
 
 // GatewayRules returns the rules that Docker would write if GatewayBridge had IPv6. They must precede the rules that accept packets.

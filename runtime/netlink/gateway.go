@@ -36,7 +36,7 @@ func (h *Host) FitDockerOutlet(t runtime.Target, o runtime.Outlet, pass func(net
 		}
 		return errors.Join(err, pass(netip.Addr{}), found.fit(o))
 	}
-	o.LimitMTU(h.uplinkMTU())
+	o.LimitMTU(h.UplinkMTU())
 	failed := h.setGateway6(found, v6, pass)
 	if failed != nil {
 		failed = errors.Join(found.lacks6(failed), h.setGateway6(found, false, pass))
@@ -64,8 +64,8 @@ func (h *Host) checkOther6(t *outlet) error {
 	return t.lacks6(fmt.Errorf("its bridge network %s carries its outside traffic; recreate that with --ipv6, or with weave's driver", t.Addresses[0].Masked()))
 }
 
-// uplinkMTU returns the MTU of the interface of the host's default route, or 0.
-func (h *Host) uplinkMTU() int {
+// UplinkMTU returns the MTU of the interface of the host's default route, or 0.
+func (h *Host) UplinkMTU() int {
 	routes, _ := h.ns.RouteGet([]byte{198, 51, 100, 1}) // no network has this address (RFC 5737)
 	for _, r := range routes {
 		if link, err := h.ns.LinkByIndex(r.LinkIndex); err == nil {

@@ -54,9 +54,9 @@ func (r *outletRig) fit(t *testing.T) (got netip.Addr) {
 	must(t, r.FitDockerOutlet(r.target, r.want, func(a netip.Addr) error {
 		got = a
 		if !a.IsValid() {
-			return r.PassGateway(false, nil)
+			return r.PassGateway(false, nil, 0)
 		}
-		return r.PassGateway(true, runtime.GatewayForwardings(a, r.want.Ports))
+		return r.PassGateway(true, runtime.GatewayForwardings(a, r.want.Ports), 0)
 	}))
 	return got
 }

@@ -39,6 +39,7 @@ type Firewall struct {
 	outlets     []netip.Prefix       // the IP versions of ForwardOutlets
 	gateway     bool                 // see PassGateway
 	published   []runtime.Forwarding // likewise
+	gatewayMTU  int                  // likewise
 	forwarded   []runtime.Forwarding // those of both lists that are in the kernel
 	names       []runtime.NamePort   // see AnswerNames
 	servesNames bool                 // see AllowNames

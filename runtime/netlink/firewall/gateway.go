@@ -14,9 +14,9 @@ import (
 // dockersChain marks the tables of iptables that Docker uses. DOCKER-USER does not: Docker 20.10 has none for IPv6.
 const dockersChain = "DOCKER"
 
-// PassGateway writes runtime.GatewayRules and the forwardings of published ports, or with on false removes them. It writes nothing before
-// the host table is wanted.
-func (fw *Firewall) PassGateway(on bool, published []runtime.Forwarding) error {
+// PassGateway writes runtime.GatewayRules and the forwardings of published ports, or with on false removes them. It does the same with
+// runtime.GatewayClamp, which an mtu of 0 removes. It writes nothing before the host table is wanted.
+func (fw *Firewall) PassGateway(on bool, published []runtime.Forwarding, mtu int) error {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
 	if on && !fw.gateway {
@@ -24,6 +24,7 @@ func (fw *Firewall) PassGateway(on bool, published []runtime.Forwarding) error {
 	}
 	fw.gateway = on
 	fw.published = slices.Clone(published)
+	fw.gatewayMTU = mtu
 	if !fw.exposing {
 		return nil
 	}

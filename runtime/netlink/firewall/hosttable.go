@@ -136,8 +136,11 @@ func (fw *Firewall) assertRules() (warnings []string, err error) {
 	if fw.exposing {
 		ports = runtime.PortChains(fw.ports())
 		own := runtime.OwnAddresses(fw.bridge, fw.exposed, fw.hostLinks)
+		if fw.gatewayMTU != 0 {
+			rules = append(rules, runtime.GatewayClamp(fw.gatewayMTU))
+		}
 		if fw.gateway {
-			rules = runtime.GatewayRules(fw.bridges())
+			rules = append(rules, runtime.GatewayRules(fw.bridges())...)
 		}
 		// The rules for forwarded ports come first, before another rule masquerades their packets.
 		rules = append(rules, runtime.ForwardRules(fw.bridge, fw.exposed, own, fw.sources, fw.ports())...)

@@ -96,6 +96,8 @@ func action(r runtime.Rule) nft.Expr {
 			unsaved = nft.UnsavedIncoming()
 		}
 		return nft.Seq(unsaved, nft.L4Proto(nft.R0), nft.Transport(2, 2, nft.Reg(1)), nft.JumpBy(portsMap.Name))
+	case runtime.Clamp:
+		do = clampRule(max(r.MTU, minClampMTU) - headers6)
 	case runtime.DNAT:
 		do = nft.DNAT(r.To)
 	case runtime.Masquerade:

@@ -23,6 +23,8 @@ const (
 	// keyBindsAll is set while docker_gwbridge publishes ports at all addresses by default. After a boot Docker starts containers before
 	// it answers requests.
 	keyBindsAll = "docker/binds-all"
+	// usualMTU is that of docker_gwbridge.
+	usualMTU = 1500
 )
 
 // outlets fits the ways out of Docker's containers to their networks, see netlink.FitOutlet. Docker replaces an outlet when its container
@@ -44,6 +46,7 @@ type outlet struct {
 	name   string   // of the container; "" until Docker has described it
 	order  []string // the IDs of its endpoints, the preferred one first
 	target runtime.Target
+	clamp  int // the MTU that the host enforces until the outlet is fitted, or 0
 }
 
 // openOutlets restores the outlets whose namespaces still exist. It must be called before the host's rules are written.
@@ -91,6 +94,9 @@ func (s *outlets) expect(sandbox string, asked []runtime.PublishedPort) {
 	defer s.mu.Unlock()
 	if s.all[sandbox] == nil {
 		s.all[sandbox] = &outlet{Ports: asked}
+	}
+	if _, err := s.part.Ports.Resolve(sandbox); err != nil { // this is dockerd's last call before the program starts, see setClamp
+		s.fit(sandbox, s.members()[sandbox])
 	}
 }
 
@@ -167,14 +173,16 @@ func (s *outlets) fit(sandbox string, members []ports.Port) {
 		o.target = members[0].Namespace()
 	}
 	pass := func(a netip.Addr) error { return s.setAddress(sandbox, a) }
+	want := s.wanted(o, members)
 	err := netlink.ErrNoTarget // before Docker 28 the namespace comes late
 	if !o.target.ID.IsZero() {
-		err = s.part.Bridge.FitDockerOutlet(o.target, s.wanted(o, members), pass)
+		err = s.part.Bridge.FitDockerOutlet(o.target, want, pass)
 	}
-	if len(members) == 0 || errors.Is(err, netlink.ErrNoTarget) {
+	late := errors.Is(err, netlink.ErrNoTarget)
+	if len(members) == 0 || late {
 		err = pass(netip.Addr{})
 	}
-	if err != nil {
+	if err := errors.Join(err, s.setClamp(o, want, late)); err != nil {
 		text := fmt.Sprintf("the way out of the container %s is incomplete: %s", cmp.Or(o.name, "that is starting"), strings.ReplaceAll(err.Error(), "\n", "; "))
 		if _, known := s.problems.Swap(sandbox, text); !known {
 			s.part.Log.Warn(text)
@@ -223,17 +231,38 @@ func (s *outlets) setAddress(sandbox string, a netip.Addr) error {
 	return s.pass()
 }
 
-// pass writes the host's rules for all outlets with IPv6. The caller holds s.mu.
+// setClamp makes the host enforce the MTU of an outlet while its namespace is late. The program starts before such an outlet is fitted, and
+// its first connections would announce too large an MSS for good. The outlet's address is not known yet, so the clamp applies to all outlets.
+// The caller holds s.mu.
+func (s *outlets) setClamp(o *outlet, want runtime.Outlet, late bool) error {
+	had := o.clamp
+	o.clamp = 0
+	if late && len(want.Addresses) > 0 {
+		want.LimitMTU(s.part.Bridge.UplinkMTU())
+		if want.MTU < usualMTU {
+			o.clamp = want.MTU
+		}
+	}
+	if o.clamp == had {
+		return nil
+	}
+	return s.pass()
+}
+
+// pass writes the host's rules for all outlets with IPv6 or a clamp. The caller holds s.mu.
 func (s *outlets) pass() error {
 	var list []runtime.Forwarding
+	var lowest runtime.Outlet
 	on := false
 	for _, sandbox := range slices.Sorted(maps.Keys(s.all)) {
-		if o := s.all[sandbox]; o.Address6.IsValid() {
+		o := s.all[sandbox]
+		lowest.LimitMTU(o.clamp)
+		if o.Address6.IsValid() {
 			on = true
 			list = append(list, runtime.GatewayForwardings(o.Address6, o.Ports)...)
 		}
 	}
-	return s.part.Bridge.PassGateway(on, list)
+	return s.part.Bridge.PassGateway(on, list, lowest.MTU)
 }
 
 // needed reports whether a container is in a network of the driver that is not internal.
