@@ -192,3 +192,19 @@ func TestTakeDuringStop(t *testing.T) {
 		t.Errorf("the error is %v", err)
 	}
 }
+
+// The address of a stopped container is the last to be chosen, in both IP versions.
+func TestKeptComesLast(t *testing.T) {
+	for text, usable := range map[string]int{"172.18.0.9/28": 14, "fd00::9/124": 15} {
+		allocator, _ := subnetstest.Rings()
+		kept := netip.MustParsePrefix(text)
+		s := open(allocator)
+		s.Kept = func() map[netip.Addr]bool { return map[netip.Addr]bool{kept.Addr(): true} }
+		for left := usable; left > 0; left-- {
+			got, err := s.Take(t.Context(), ports.Plugin, kept.Masked(), netip.Prefix{}, netip.Addr{})
+			if err != nil || (got == kept) != (left == 1) {
+				t.Fatalf("with %d free addresses and %s kept: got %s, %v", left, kept, got, err)
+			}
+		}
+	}
+}

@@ -228,12 +228,14 @@ const sparseBits = 48
 func isSparse(p netip.Prefix) bool { return hostBits(p) >= sparseBits }
 
 // pick6 chooses a random IPv6 address. If this host has a free ticket for it, pick6 claims the ticket too, so that no container can request
-// the same address. In a small subnet the address must have a ticket, if necessary one of another host.
+// the same address. In a small subnet the address must have a ticket, if necessary one of another host. As in pick, the addresses of
+// slow hosts and kept ones come last.
 func (s *Subnets) pick6(ctx context.Context, t request) (netip.Addr, error) {
 	size := 1 << min(hostBits(t.part), surveyedBits)
 	own := size // the number of draws that accept only this host's tickets
 	tried := map[netip.Addr]bool{}
-	var silent []netip.Addr
+	kept := s.kept()
+	var silent, last []netip.Addr
 	a := randomIn(t.part)
 	for i := 0; i < own+min(size, 128*tries) && ctx.Err() == nil; i++ {
 		a = a.Next()
@@ -242,6 +244,8 @@ func (s *Subnets) pick6(ctx context.Context, t request) (netip.Addr, error) {
 		}
 		switch self, away := s.Addresses.Owner(t.of(a)); {
 		case !self && i < own || tried[a] || a == t.subnet.Addr() || s.withheld(a):
+		case kept[a]:
+			last = append(last, a)
 		case i >= own && isSparse(t.part):
 			return a, nil
 		case !away:
@@ -257,7 +261,7 @@ func (s *Subnets) pick6(ctx context.Context, t request) (netip.Addr, error) {
 			}
 		}
 	}
-	for _, a := range silent {
+	for _, a := range slices.Concat(silent, last) {
 		if err := s.claim(ctx, t, a); !errors.Is(err, ErrInUse) {
 			return a, err
 		}
@@ -280,6 +284,13 @@ func randomIn(p netip.Prefix) netip.Addr {
 func (s *Subnets) withheld(a netip.Addr) bool {
 	skips := func(f func(netip.Addr) bool) bool { return f(a) }
 	return s.Reserved(a) || s.Gateway != nil && s.Gateway(a) || slices.ContainsFunc(s.onChoose, skips)
+}
+
+func (s *Subnets) kept() map[netip.Addr]bool {
+	if s.Kept == nil {
+		return nil
+	}
+	return s.Kept()
 }
 
 // allocate lets the allocator choose an address of a subnet within its range.
@@ -377,10 +388,7 @@ func (s *Subnets) pick(ctx context.Context, t request) (netip.Addr, error) {
 	for _, h := range all {
 		held[h.CIDR.Addr()] = h.Address().Addr()
 	}
-	var kept map[netip.Addr]bool
-	if s.Kept != nil {
-		kept = s.Kept()
-	}
+	kept := s.kept()
 	var colliding, others, last, unreachable []netip.Addr
 	part := tickets{t.part, t.span}
 	for i := range part.count() {
