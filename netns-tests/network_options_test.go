@@ -175,7 +175,7 @@ func TestPodmanNetworksOptions(t *testing.T) {
 		{flags: "--ipv6 --ipam-driver host-local --ignore", gives: `inet6 fd\S+/64`},
 		{flags: "--internal --disable-dns", shows: `"gateway"`, lacks: "default"},
 		{flags: "--subnet fd00:N::/64 --gateway fd00:N::9", shows: `"fd00:N::9"`, gives: `(?s)inet 10\..*inet6 fd00:N:`},
-		{flags: "--subnet fd00:N::/64 --ip-range fd00:N::/120", refused: "leave out --ip-range"},
+		{flags: "--subnet fd00:N::/64 --ip-range fd00:N::100/120", gives: `inet6 fd00:N::1\w\w/64`},
 		{flags: "--subnet 0.0.0.0/8", refused: "name one with --subnet"},
 		{flags: "--ipam-driver dhcp", refused: "leave out --ipam-driver"},
 		{flags: "--ipam-driver none", refused: "leave out --ipam-driver"},

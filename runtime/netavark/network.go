@@ -89,11 +89,6 @@ func (n *Network) CheckNew() error {
 	if !slices.Contains([]string{"", "default", "host-local", ipamDriver, "weavemesh"}, n.IPAM) {
 		return fmt.Errorf("weave allocates the addresses of its networks: leave out --ipam-driver %s", n.IPAM)
 	}
-	for _, s := range n.Subnets {
-		if s.Prefix.Addr().Is6() && s.Range.IsValid() {
-			return fmt.Errorf("IPv6 addresses come from the whole subnet: leave out --ip-range %s", s.Range)
-		}
-	}
 	return nil
 }
 
