@@ -88,7 +88,7 @@ func (ps *Parts) holdBridge(number uint16) (clientloop.Bridge, func(), error) {
 func (ps *Parts) takeSeat(ctx context.Context, in *networks.Network, v6 bool) (addrs []netip.Prefix, done func(), err error) {
 	from := &attach.FromSubnets{Subnets: ps.addresses.Subnets, Wants: []attach.Want{{Subnet: in.Subnet, Part: in.Range}}}
 	if v6 {
-		from.Wants = append(from.Wants, attach.Want{Subnet: in.Subnet6})
+		from.Wants = append(from.Wants, attach.Want{Subnet: in.Subnet6, Part: in.Range6})
 	}
 	if addrs, err = from.Take(ctx); err != nil {
 		return nil, nil, errors.Join(err, from.Free(ctx))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"weave.example/weave/dns"
 	"weave.example/weave/internal/api"
@@ -153,5 +154,5 @@ func explainConflict(err error, net networks.Network) error {
 		return err
 	}
 	return api.Invalid(fmt.Sprintf("this host cannot join the network %s, because another of its interfaces is in the subnet %s; "+
-		"create the network with another --subnet", net.Name, net.Subnet))
+		"create the network with another --subnet", net.Name, strings.Join(api.Texts(net.Prefixes()), " or ")))
 }

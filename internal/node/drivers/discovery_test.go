@@ -28,7 +28,7 @@ import (
 var testNetworks = networks.List{
 	{ID: "p", Name: "proxy", Segment: 1, Subnet: netip.MustParsePrefix("10.1.0.0/16")},
 	{ID: "d", Name: "data", Segment: 2, Subnet: netip.MustParsePrefix("10.2.0.0/16")},
-	{ID: "s", Name: "shared", Shared: true, Subnet: netip.MustParsePrefix("10.32.5.0/24")},
+	{ID: "s", Name: "shared", Shared: true, Subnet: netip.MustParsePrefix("10.32.5.0/24"), Subnet6: netip.MustParsePrefix("fd00:5::/64")},
 }
 
 // A rig is a Discovery on host1, which shows the network proxy.
@@ -152,7 +152,9 @@ func TestAddressesOfDefaultNetwork(t *testing.T) {
 	r := newRig()
 	r.Shown = []string{"weave", "shared", "missing"}
 	r.Subnet = netip.MustParsePrefix("10.32.0.0/12")
-	for name, addresses := range map[string]string{"a": "10.0.0.1/24 10.32.0.1/12 fd00::1/64", "b": "10.32.5.2/24", "c": "10.0.0.3/24"} {
+	for name, addresses := range map[string]string{
+		"a": "10.0.0.1/24 10.32.0.1/12 fd00::1/64", "b": "10.32.5.2/24 fd00::2/64 fd00:5::2/64", "c": "10.0.0.3/24",
+	} {
 		var list []netip.Prefix
 		for text := range strings.FieldsSeq(addresses) {
 			list = append(list, netip.MustParsePrefix(text))
@@ -166,11 +168,13 @@ func TestAddressesOfDefaultNetwork(t *testing.T) {
 	var got []string
 	for _, c := range r.shows(t, "a@host1 unchecked", "b@host1 unchecked", "c@host1 unchecked").listing.Containers {
 		for _, i := range c.Interfaces {
-			got = append(got, fmt.Sprint(c.Name, " ", i.Network.Name, " ", i.IPv4, " ", i.IPv6.IsValid()))
+			got = append(got, fmt.Sprint(c.Name, " ", i.Network.Name, " ", i.IPv4, " ", i.IPv6))
 		}
 	}
 	slices.Sort(got)
-	want := []string{"a weave 10.32.0.1/12 true", "b shared 10.32.5.2/24 false", "b weave 10.32.5.2/24 false", "c weave 10.0.0.3/24 false"}
+	want := []string{
+		"a weave 10.32.0.1/12 fd00::1/64", "b shared 10.32.5.2/24 fd00:5::2/64", "b weave 10.32.5.2/24 fd00::2/64", "c weave 10.0.0.3/24 invalid Prefix",
+	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}

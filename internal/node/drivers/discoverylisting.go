@@ -127,12 +127,14 @@ func (s scene) interfaces(k members.Key, e policy.Endpoint, nets []network) (all
 		}
 		i := discovery.Interface{Network: n.Network}
 		for _, p := range slices.Backward(own[at].Addresses) {
-			switch {
-			case p.Addr().Is6():
-				i.IPv6 = p
-			case n.part.IsValid() && !n.part.Contains(p.Addr()):
-			case !i.IPv4.IsValid() || n.has(p) || !n.has(i.IPv4):
-				i.IPv4 = p
+			shown := &i.IPv4
+			if p.Addr().Is6() {
+				shown = &i.IPv6
+			} else if n.part.IsValid() && !n.part.Contains(p.Addr()) {
+				continue
+			}
+			if n.has(p) || !n.has(*shown) {
+				*shown = p
 			}
 		}
 		if i.IPv4.IsValid() || !n.part.IsValid() {

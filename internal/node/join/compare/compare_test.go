@@ -43,6 +43,7 @@ func TestCompare(t *testing.T) {
 	run(&host, "web", back, "172.25.0.2/16")
 	run(&host, "db", back, "172.25.0.3/16")
 	office := clients.Client{ID: "o", Name: "office", Key: [32]byte{1}, Addrs: []netip.Prefix{prefix("10.32.0.5/12")}, Routes: []netip.Prefix{prefix("192.168.7.0/24")}}
+	office.Routes = append(office.Routes, prefix("fd00:7::/64"))
 	theirs := Network{
 		Hosts: []api.Host{host}, Addresses: allocations{}, Catalogue: &networks.View{Networks: networks.List{shop, back}},
 		Clients: &clients.View{Clients: []clients.Status{{Client: office}}}, Claims: &single.View{},
@@ -85,6 +86,10 @@ func TestCompare(t *testing.T) {
 		{
 			container("a", networks.Network{ID: "4", Name: "lan", Segment: 2, Subnet: prefix("192.168.0.0/16")}, "192.168.0.2/16"),
 			"192.168.0.0/16 overlaps the site of the client office", same,
+		},
+		{
+			container("a", networks.Network{ID: "4", Name: "lan", Segment: 2, Subnet: prefix("10.9.0.0/24"), Subnet6: prefix("fd00:7::/48")}, "10.9.0.2/24"),
+			"fd00:7::/48 overlaps the site of the client office", same,
 		},
 		{client(clients.Client{Name: "phone"}), "", ""},
 		{client(clients.Client{Name: "web"}), "web on host1 has the name web", ""},

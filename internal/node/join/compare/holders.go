@@ -76,7 +76,9 @@ func holdersOf(theirs Network) map[place]string {
 		all[place{0, s.Addrs[0].Addr()}] = "the client " + s.Name
 		for _, seat := range s.Visit.Seats {
 			if n := theirs.Catalogue.Networks.Get(seat.Network); n != nil {
-				all[place{n.Segment, seat.Addrs[0].Addr()}] = "the client " + s.Name
+				for _, p := range seat.Addrs {
+					all[place{n.Segment, p.Addr()}] = "the client " + s.Name
+				}
 			}
 		}
 	}

@@ -41,8 +41,10 @@ func (c *comparison) againstNetwork(n networks.Network) string {
 		return ""
 	}
 	for _, s := range c.theirs.Clients.Clients {
-		if slices.ContainsFunc(s.Routes, func(p netip.Prefix) bool { return slices.ContainsFunc(n.Prefixes(), p.Overlaps) }) {
-			return fmt.Sprintf("%v overlaps the site of the client %s", n.Subnet, s.Name)
+		for _, subnet := range n.Prefixes() {
+			if slices.ContainsFunc(s.Routes, subnet.Overlaps) {
+				return fmt.Sprintf("%v overlaps the site of the client %s", subnet, s.Name)
+			}
 		}
 	}
 	return c.theirs.Catalogue.Objection(&n, c.theirs.Addresses.Range())
