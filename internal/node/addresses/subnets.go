@@ -172,7 +172,8 @@ func (s *Subnets) take(ctx context.Context, t request, want netip.Addr) (netip.P
 	case s.Reserved(want):
 		err = fmt.Errorf("the address %s is reserved in its network (--aux-address), or a WireGuard client has it: choose another one", want)
 	case want.IsValid():
-		got, err = want, s.claim(ctx, t, want)
+		got = want
+		err = s.claim(ctx, t, want)
 	case t.subnet.Addr().Is6():
 		got, err = s.pick6(ctx, t)
 	case t.own():
@@ -181,9 +182,11 @@ func (s *Subnets) take(ctx context.Context, t request, want netip.Addr) (netip.P
 		got, err = s.pick(ctx, t)
 	}
 	if err != nil && ctx.Err() != nil {
-		what, remedy := TextNoAddress, "connect the missing hosts, or run 'weave remove' for those that are gone for good"
+		what := TextNoAddress
+		remedy := "connect the missing hosts, or run 'weave remove' for those that are gone for good"
 		if want.IsValid() {
-			what, remedy = fmt.Sprintf("the address %s %s", want, TextNoClaim), "connect that host, or let weave choose the address"
+			what = fmt.Sprintf("the address %s %s", want, TextNoClaim)
+			remedy = "connect that host, or let weave choose the address"
 		}
 		if s.Ephemeral {
 			remedy = "this host is ephemeral, so it needs a connection to the lasting host that lends the address"
@@ -213,7 +216,8 @@ func (s *Subnets) TakeAgain(ctx context.Context, d ports.Driver, subnet, part ne
 		}
 		limited, cancel := s.limitWait(ctx, limit)
 		got, err := s.Take(limited, d, subnet, part, p.Addr())
-		if cancel(); err == nil {
+		cancel()
+		if err == nil {
 			return got, nil
 		}
 		s.Log.Info("a container's previous address is no longer free; it gets another", "address", p, "why", err)
@@ -309,7 +313,8 @@ var ErrInUse = errors.New("in use")
 
 // claim allocates a specific address.
 func (s *Subnets) claim(ctx context.Context, t request, a netip.Addr) error {
-	key, holder := t.key(a), t.newHolder("")
+	key := t.key(a)
+	holder := t.newHolder("")
 	taken := fmt.Errorf("the address %s is %w, %s", a, ErrInUse, TextTaken)
 	if !t.found && s.isFound(key) {
 		return taken
