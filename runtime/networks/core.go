@@ -35,6 +35,8 @@ type Core struct {
 	records map[string]*record // by ID
 	peers   map[peer.Name]Peer
 	carried peer.Carried
+	gone    []peer.Name
+	ending  []string // IDs of the dismissed networks that have lost their last wish since the last sweep
 
 	hostLocals map[peer.Name][]Local    // the entries with localsKey
 	occupants  map[peer.Name][]Occupant // the entries with occupantsKey
@@ -110,6 +112,9 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		c.fx.Reply = c.create(in)
 	case Remove:
 		c.fx.Reply = c.remove(in)
+	case Want:
+		c.want(c.find(in.ID), in.Engine, in.Wants)
+		c.fx.Reply = &Reply{}
 	case Yield:
 		c.fx.Reply = c.yield(in)
 	case Use:
@@ -146,6 +151,8 @@ func (c *Core) Step(now time.Time, in Input) Effects {
 		c.pathsChanged()
 	case Gone:
 		update.Gone = in.Peers
+		c.gone = in.Peers
+		c.sweepSoon()
 	case Message:
 		var err error
 		if update.Message, err = gossip.Unmarshal(in.Data, readEntry); err != nil {
@@ -228,16 +235,25 @@ func (c *Core) merge(r *record) bool {
 	c.records[r.ID] = r
 	c.fx.Save = append(c.fx.Save, Save{r.ID, r.save()})
 	c.changed = true
+	switch {
+	case r.Removed:
+	case had != nil && had.Dismissed && !r.Dismissed: // a concurrent change has won
+		c.announce(r.change(dismiss))
+	case r.Dismissed && len(r.Wishes) == 0:
+		c.ending = append(c.ending, r.ID)
+		c.sweepAt = time.Time{} // hosts get the whole delay to repeat a wish that a concurrent change has dropped
+		c.sweepSoon()
+	}
 	return true
 }
 
 func (c *Core) expired(r *record) bool {
-	return !r.removed.IsZero() && c.now.Sub(r.removed) > keepRemoved
+	return r.Removed && c.now.Sub(r.removed) > keepRemoved
 }
 
 // announce merges a record that this host created or changed, and adds it to the log.
 func (c *Core) announce(r *record) {
-	if c.merge(r) {
+	if c.merge(r) && c.records[r.ID] == r {
 		c.own = append(c.own, entry{Key: key{id: r.ID}, Value: &item{record: r}})
 	}
 }
@@ -248,12 +264,20 @@ func (c *Core) sweepSoon() {
 	}
 }
 
-// sweep drops expired records and ensures that each other record is in the log of one reachable host.
+// sweep removes the networks that have lost their last wish, drops expired records, and ensures that each other record is in the log of
+// one reachable host.
 func (c *Core) sweep() {
 	if c.sweepAt.IsZero() || c.now.Before(c.sweepAt) {
 		return
 	}
 	c.sweepAt = time.Time{}
+	for _, id := range c.ending {
+		if n := c.find(id); n != nil {
+			c.removeUnwanted(n)
+		}
+	}
+	c.ending = nil
+	c.endWishesOfGone()
 	kept := make(map[key]*item, len(c.records))
 	for id, r := range c.records {
 		if c.expired(r) {
@@ -272,7 +296,7 @@ func (c *Core) uses() map[string]map[peer.Name]int {
 	out := map[string]map[peer.Name]int{}
 	for n := range c.log.Origins() {
 		for k, v := range c.log.Entries(n) {
-			if v.recalled && (c.records[k.id] == nil || !c.records[k.id].removed.IsZero()) {
+			if v.recalled && (c.records[k.id] == nil || c.records[k.id].Removed) {
 				continue
 			}
 			if k.use && k != localsKey && k != occupantsKey {
@@ -286,11 +310,24 @@ func (c *Core) uses() map[string]map[peer.Name]int {
 	return out
 }
 
-// network is a live network. It has the oldest record, the aliases that hosts created before they met, and the containers by host.
+// network is a live network. It has the oldest record, the aliases that hosts created before they met, and the containers and wishes of all.
 type network struct {
 	*record
 	aliases []*record
 	use     map[peer.Name]int
+	wishes  map[string]string
+}
+
+// records returns the network's own record and its aliases.
+func (n *network) records() []*record { return append([]*record{n.record}, n.aliases...) }
+
+// absorb makes another network an alias of n.
+func (n *network) absorb(o *network) {
+	n.aliases = append(n.aliases, o.record)
+	maps.Copy(n.wishes, o.wishes)
+	for host, containers := range o.use {
+		n.use[host] += containers
+	}
 }
 
 // live returns the networks that are not removed or still have containers, the oldest first.
@@ -298,7 +335,7 @@ func (c *Core) live() []*network {
 	uses := c.uses()
 	var list []*record
 	for id, r := range c.records {
-		if r.removed.IsZero() || len(uses[id]) > 0 {
+		if !r.Removed || len(uses[id]) > 0 {
 			list = append(list, r)
 		}
 	}
@@ -306,20 +343,29 @@ func (c *Core) live() []*network {
 	var out []*network
 	named := map[string]*network{}
 	for _, r := range list {
-		if first := named[r.Name]; first != nil && r.removed.IsZero() && first.same(&r.Network) {
-			first.aliases = append(first.aliases, r)
-			for n, containers := range uses[r.ID] {
-				first.use[n] += containers
-			}
+		n := &network{record: r, use: map[peer.Name]int{}, wishes: map[string]string{}}
+		maps.Copy(n.use, uses[r.ID])
+		if r.Removed {
+			out = append(out, n)
 			continue
 		}
-		n := &network{record: r, use: map[peer.Name]int{}}
-		maps.Copy(n.use, uses[r.ID])
-		if out = append(out, n); r.removed.IsZero() && named[r.Name] == nil {
-			named[r.Name] = n
+		maps.Copy(n.wishes, r.Wishes)
+		first := cmp.Or(named[r.Name], n)
+		named[r.Name] = first
+		if first != n && first.same(&r.Network) {
+			first.absorb(n)
+			continue
 		}
+		out = append(out, n)
 	}
-	return out
+	return slices.DeleteFunc(out, func(n *network) bool {
+		successor := named[n.Name]
+		if successor == nil || !successor.succeeds(&n.Network) {
+			return false
+		}
+		successor.absorb(n)
+		return true
+	})
 }
 
 // resolveSegments renumbers each network whose segment belongs to an older one. Hosts that know the same networks choose the same number.
@@ -378,10 +424,11 @@ func (c *Core) view() *View {
 	for i, r := range live {
 		s := r.Network
 		s.Use = r.use
+		s.Wishes = r.wishes
 		for _, a := range r.aliases {
 			s.Aliases = append(s.Aliases, a.ID)
 		}
-		if !r.removed.IsZero() {
+		if r.Removed {
 			s.Fault = fmt.Sprintf("the network %q was removed on %s, and these containers are still in it: %s", r.Name, r.remover, c.describeUse(s.Use))
 		} else {
 			s.Winner, s.Fault = c.conflict(&r.Network, live[:i])
@@ -396,7 +443,7 @@ func (c *Core) view() *View {
 func (c *Core) conflict(n *Network, others []*network) (winner, why string) {
 	for _, o := range others {
 		switch {
-		case o.Name == n.Name && o.removed.IsZero():
+		case o.Name == n.Name && !o.Removed:
 			return o.ID, fmt.Sprintf("there is another network %q, created earlier on %s", o.Name, o.Host)
 		case overlap(n, &o.Network):
 			return o.ID, fmt.Sprintf("the subnet %v overlaps %v of the network %q, created earlier on %s", n.Subnet, o.Subnet, o.Name, o.Host)

@@ -297,7 +297,11 @@ func TestCreateTwice(t *testing.T) {
 	w.step(0, Use{ID: same[0].ID})
 	w.step(1, Use{ID: same[1].ID})
 	w.pass(time.Second)
-	if r := w.step(1, Remove{ID: same[1].ID}); r.Fault != "" {
+	if r := w.step(1, Remove{ID: same[1].ID}); r.Fault != `the network "same" is still wanted on host0` {
+		t.Errorf("%+v", r)
+	}
+	w.pass(time.Second)
+	if r := w.step(0, Remove{ID: same[1].ID}); r.Fault != "" {
 		t.Error(r.Fault)
 	}
 	w.pass(time.Minute)
@@ -323,7 +327,7 @@ func TestRefusals(t *testing.T) {
 		want string
 	}{
 		{Create{Network: Network{Name: "web", Subnet: prefix("192.168.1.0/24")}}, "is different: it has the subnet 192.168.0.0/24"},
-		{Create{Network: Network{Name: "web", Internal: true}}, "internal false"},
+		{Create{Network: Network{Name: "web", Internal: true}}, "internal false. Ask for the same, or first remove it on host0, host1. To change it without"},
 		{Create{Network: Network{Name: "web", Options: map[string]string{"a": "c"}}}, `the option a "b"`},
 		{Create{Network: Network{Name: "x", Subnet: prefix("192.168.0.128/25")}}, `overlaps 192.168.0.0/24 of the network "web", created earlier on host0`},
 		{Create{Network: Network{Name: "x", Subnet: prefix("10.32.1.0/24")}}, "overlaps 10.32.0.0/12"},
@@ -345,11 +349,12 @@ func TestRefusals(t *testing.T) {
 		}
 	}
 	w.step(1, Use{ID: web.ID})
+	w.step(1, Want{ID: web.ID})
 	w.pass(time.Second)
 	if r := w.step(0, Remove{ID: web.ID}); r.Fault != "" {
 		t.Error(r.Fault)
 	}
-	w.pass(time.Second)
+	w.pass(2 * sweepDelay)
 	if all := w.agree("removed"); len(all) != 0 {
 		t.Errorf("%+v", all)
 	}

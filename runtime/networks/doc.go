@@ -7,6 +7,7 @@
 //     that its containers are on. A separate network has a segment of its own. A shared one is a subnet of the default network, segment 0.
 //   - Record: the latest revision of a network, or its removal. Every host saves all records.
 //   - Use: the number of containers that a host has in a network.
+//   - Wish: a host's engine wants a network, because a client created it there or it has containers in it, even stopped ones.
 //   - Local subnet: one that a host uses outside of weave, for a route or for a network of another driver.
 //   - Occupant: a network that has interfaces in a segment of a host. It is a stray if the catalogue does not give it that segment.
 //
@@ -23,12 +24,21 @@
 //
 //   - If it has the name or subnet of a different network, a user must remove it.
 //   - If it has the segment of another network, it gets a free one. The caller must move its containers there.
-//   - If it was removed while unreachable hosts had containers in it, it stays until the last of them has gone.
+//   - If it was removed while unreachable hosts had containers in it, it stays until the last of them has gone. A new network with its name
+//     and subnets takes them over.
 //
 // A subnet or segment that the user did not choose is derived from the network's name, if it is free. Two hosts that create the same
 // network at once therefore choose the same, and two different networks rarely collide. A subnet is free if it overlaps
 // no network and no local subnet of any host. Each host keeps all its local subnets in one entry of its log; they are not saved. A network
 // that overlaps one stays usable, and View.Collision gives the warning.
+//
+// # How long a network lasts
+//
+// A network lasts until a host has removed it and no host wants it. Remove ends only that host's wish. Wishes are part of the record, so
+// they count while their host is away, and end when it is Gone. Of two concurrent changes of a record one is lost, so callers compare
+// their wishes with each View and repeat them. A network whose last wish has ended otherwise than by Remove waits a few seconds for that.
+//
+// A host need not announce wishes. Its uses count all the same, but their end removes no network, since its containers may only have stopped.
 //
 // # Who gets a segment's frames
 //

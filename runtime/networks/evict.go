@@ -9,7 +9,7 @@ import (
 func (c *Core) evictFor(next *record) bool {
 	oldest := next
 	for _, r := range c.records {
-		if !r.removed.IsZero() && (oldest.removed.IsZero() || cmp.Or(r.removed.Compare(oldest.removed), strings.Compare(r.ID, oldest.ID)) < 0) {
+		if r.Removed && (!oldest.Removed || cmp.Or(r.removed.Compare(oldest.removed), strings.Compare(r.ID, oldest.ID)) < 0) {
 			oldest = r
 		}
 	}

@@ -9,7 +9,7 @@ import (
 func TestRemovedNetworksMakeRoom(t *testing.T) {
 	w := newWorld(t, 1, 1)
 	first := create(t, w, 0, Create{Network: Network{Name: "first"}})
-	w.step(0, Remove{first.ID})
+	w.step(0, Remove{ID: first.ID})
 	c := w.hosts[0].core
 	oldest := c.records[first.ID]
 	for i := range maxRecords - 1 {

@@ -44,8 +44,15 @@ type Create struct {
 	Avoid    []netip.Prefix // subnets not to choose, besides the hosts' local ones
 }
 
-// Remove removes a network on all hosts. It fails while any host has containers in it.
-type Remove struct{ ID string }
+// Remove ends the wish of one of this host's engines, and removes the network on all hosts. It fails while any host wants the network or
+// has containers in it. The network then ends with its last wish.
+type Remove struct{ ID, Engine string }
+
+// Want begins or ends the wish of one of this host's engines. Create begins one too.
+type Want struct {
+	ID, Engine string
+	Wants      bool
+}
 
 // Use sets the number of containers that this host has in a network.
 type Use struct {
@@ -62,7 +69,7 @@ type Reachable struct{ Peers map[peer.Name]Peer }
 // Carried lists the peers on the kernel path. The containers of those that are known to run still count while they are unreachable.
 type Carried struct{ Peers peer.Carried }
 
-// Gone lists unreachable peers that will not return. Their containers stop counting at once.
+// Gone lists unreachable peers that will not return. Their containers and wishes stop counting.
 type Gone struct{ Peers []peer.Name }
 
 // Peer is a reachable host.
@@ -80,6 +87,7 @@ type Message struct {
 func (Tick) input()      {}
 func (Create) input()    {}
 func (Remove) input()    {}
+func (Want) input()      {}
 func (Use) input()       {}
 func (Locals) input()    {}
 func (Reachable) input() {}
@@ -92,7 +100,7 @@ type Effects struct {
 	Save    []Save
 	Publish *View              // nil = unchanged
 	Send    []peer.SendMessage // for other peers' cores; the driver sets the Channel
-	Reply   *Reply             // to Create and Remove
+	Reply   *Reply             // to Create, Remove and Want
 }
 
 // Save stores a record for Restore. A nil Value deletes it.

@@ -36,12 +36,16 @@ type Network struct {
 	Gateway6 netip.Addr
 
 	Internal        bool
-	Options, Labels map[string]string     // read-only
+	Options, Labels map[string]string     // read-only; the labels are the creator's
 	Reserved        map[string]netip.Addr // addresses that no container gets, by name
 
 	Created time.Time
 	Host    string    // nickname of the host that created it
 	Creator peer.Name // name of that host
+
+	Wishes    map[string]string // the hosts' nicknames, by the keys of wishKey; read-only
+	Dismissed bool              // a host has removed its copy, so the network ends with its last wish
+	Removed   bool              // it is listed only because containers are still in it
 
 	// Only the networks of a View have the following.
 	Aliases []string          // IDs under which other hosts created the same network before they met

@@ -48,6 +48,8 @@ type WireNetwork struct {
 	Reserved      map[string]string      `protobuf:"bytes,19,rep,name=reserved,proto3" json:"reserved,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // addresses that no container gets, by name
 	Range6        string                 `protobuf:"bytes,20,opt,name=range6,proto3" json:"range6,omitempty"`
 	Gateway6      string                 `protobuf:"bytes,21,opt,name=gateway6,proto3" json:"gateway6,omitempty"`
+	Wishes        map[string]string      `protobuf:"bytes,22,rep,name=wishes,proto3" json:"wishes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the host's nickname, by HOST/ENGINE
+	Dismissed     bool                   `protobuf:"varint,23,opt,name=dismissed,proto3" json:"dismissed,omitempty"`                                                                    // a host has removed its copy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -227,6 +229,20 @@ func (x *WireNetwork) GetGateway6() string {
 		return x.Gateway6
 	}
 	return ""
+}
+
+func (x *WireNetwork) GetWishes() map[string]string {
+	if x != nil {
+		return x.Wishes
+	}
+	return nil
+}
+
+func (x *WireNetwork) GetDismissed() bool {
+	if x != nil {
+		return x.Dismissed
+	}
+	return false
 }
 
 // WireEntry is a log entry: a record, the number of containers that its host
@@ -433,7 +449,7 @@ var File_runtime_networks_networks_proto protoreflect.FileDescriptor
 
 const file_runtime_networks_networks_proto_rawDesc = "" +
 	"\n" +
-	"\x1fruntime/networks/networks.proto\x12\x11weave.networks.v1\"\xce\x06\n" +
+	"\x1fruntime/networks/networks.proto\x12\x11weave.networks.v1\"\xeb\a\n" +
 	"\vWireNetwork\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -456,7 +472,9 @@ const file_runtime_networks_networks_proto_rawDesc = "" +
 	"\aremover\x18\x12 \x01(\tR\aremover\x12H\n" +
 	"\breserved\x18\x13 \x03(\v2,.weave.networks.v1.WireNetwork.ReservedEntryR\breserved\x12\x16\n" +
 	"\x06range6\x18\x14 \x01(\tR\x06range6\x12\x1a\n" +
-	"\bgateway6\x18\x15 \x01(\tR\bgateway6\x1a:\n" +
+	"\bgateway6\x18\x15 \x01(\tR\bgateway6\x12B\n" +
+	"\x06wishes\x18\x16 \x03(\v2*.weave.networks.v1.WireNetwork.WishesEntryR\x06wishes\x12\x1c\n" +
+	"\tdismissed\x18\x17 \x01(\bR\tdismissed\x1a:\n" +
 	"\fOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
@@ -464,6 +482,9 @@ const file_runtime_networks_networks_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rReservedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
+	"\vWishesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9e\x02\n" +
 	"\tWireEntry\x12\x18\n" +
@@ -495,7 +516,7 @@ func file_runtime_networks_networks_proto_rawDescGZIP() []byte {
 	return file_runtime_networks_networks_proto_rawDescData
 }
 
-var file_runtime_networks_networks_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_runtime_networks_networks_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_runtime_networks_networks_proto_goTypes = []any{
 	(*WireNetwork)(nil),  // 0: weave.networks.v1.WireNetwork
 	(*WireEntry)(nil),    // 1: weave.networks.v1.WireEntry
@@ -504,19 +525,21 @@ var file_runtime_networks_networks_proto_goTypes = []any{
 	nil,                  // 4: weave.networks.v1.WireNetwork.OptionsEntry
 	nil,                  // 5: weave.networks.v1.WireNetwork.LabelsEntry
 	nil,                  // 6: weave.networks.v1.WireNetwork.ReservedEntry
+	nil,                  // 7: weave.networks.v1.WireNetwork.WishesEntry
 }
 var file_runtime_networks_networks_proto_depIdxs = []int32{
 	4, // 0: weave.networks.v1.WireNetwork.options:type_name -> weave.networks.v1.WireNetwork.OptionsEntry
 	5, // 1: weave.networks.v1.WireNetwork.labels:type_name -> weave.networks.v1.WireNetwork.LabelsEntry
 	6, // 2: weave.networks.v1.WireNetwork.reserved:type_name -> weave.networks.v1.WireNetwork.ReservedEntry
-	0, // 3: weave.networks.v1.WireEntry.network:type_name -> weave.networks.v1.WireNetwork
-	3, // 4: weave.networks.v1.WireEntry.locals:type_name -> weave.networks.v1.WireLocal
-	2, // 5: weave.networks.v1.WireEntry.occupants:type_name -> weave.networks.v1.WireOccupant
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	7, // 3: weave.networks.v1.WireNetwork.wishes:type_name -> weave.networks.v1.WireNetwork.WishesEntry
+	0, // 4: weave.networks.v1.WireEntry.network:type_name -> weave.networks.v1.WireNetwork
+	3, // 5: weave.networks.v1.WireEntry.locals:type_name -> weave.networks.v1.WireLocal
+	2, // 6: weave.networks.v1.WireEntry.occupants:type_name -> weave.networks.v1.WireOccupant
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_runtime_networks_networks_proto_init() }
@@ -530,7 +553,7 @@ func file_runtime_networks_networks_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_runtime_networks_networks_proto_rawDesc), len(file_runtime_networks_networks_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

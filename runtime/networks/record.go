@@ -46,8 +46,8 @@ type record struct {
 
 // newer reports whether r replaces another record of the same network.
 func (r *record) newer(than *record) bool {
-	if r.removed.IsZero() != than.removed.IsZero() {
-		return than.removed.IsZero()
+	if r.Removed != than.Removed {
+		return r.Removed
 	}
 	return cmp.Or(cmp.Compare(r.revision, than.revision), cmp.Compare(r.data, than.data)) > 0
 }
@@ -111,6 +111,7 @@ func (w *WireNetwork) record() (*record, error) {
 		Network: Network{
 			ID: w.Id, Name: w.Name, Engine: w.Engine, Shared: w.Shared, Segment: uint16(min(w.Segment, LastSegment+1)),
 			Internal: w.Internal, Options: w.Options, Labels: w.Labels, Created: time.UnixMilli(w.Created), Host: w.Host,
+			Wishes: w.Wishes, Dismissed: w.Dismissed, Removed: w.Removed != 0,
 		},
 		revision: w.Revision, remover: w.Remover, data: string(gossip.MarshalProto(w)),
 	}
@@ -219,6 +220,11 @@ func restore(value []byte) (*record, error) {
 func (n *Network) same(o *Network) bool {
 	return n.Name == o.Name && n.Shared == o.Shared && n.Internal == o.Internal && n.Subnet == o.Subnet && n.Subnet6 == o.Subnet6 &&
 		n.Range == o.Range && n.Gateway == o.Gateway && maps.Equal(n.Options, o.Options)
+}
+
+// succeeds reports whether n takes the place of a removed network, whose record has lost its options.
+func (n *Network) succeeds(o *Network) bool {
+	return o.Removed && n.Name == o.Name && n.Shared == o.Shared && n.Internal == o.Internal && n.Subnet == o.Subnet && n.Subnet6 == o.Subnet6
 }
 
 // differs lists the properties of n that do not match the request. It returns "" if all match.

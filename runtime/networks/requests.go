@@ -1,6 +1,7 @@
 package networks
 
 import (
+	"cmp"
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
@@ -18,16 +19,18 @@ func (c *Core) create(in Create) *Reply {
 	n := in.Network
 	inRange := !isOpen(n.Subnet) && within(n.Subnet, c.cfg.Range)
 	n.Shared = n.Shared || in.MayShare && inRange
-	live := c.live()
+	live := slices.DeleteFunc(c.live(), func(o *network) bool { return n.succeeds(&o.Network) })
 	for _, r := range live {
-		if r.Name != n.Name || !r.removed.IsZero() {
+		if r.Name != n.Name || r.Removed {
 			continue
 		}
 		n.Shared = n.Shared || r.Shared
 		if what := r.differs(&n, in.IPv6); what != "" {
-			return &Reply{Fault: fmt.Sprintf("the network %q exists, created on %s, and is different: it has %s. Ask for the same, take another name, "+
-				"or first remove it on all hosts; 'weave status networks' shows which still have containers in it", n.Name, r.Host, what)}
+			return &Reply{Fault: fmt.Sprintf("the network %q exists, created on %s, and is different: it has %s. Ask for the same, "+
+				"or first remove it on %s. To change it without downtime, add a second network under a new name",
+				n.Name, r.Host, what, cmp.Or(c.describeWishes(r), "any host"))}
 		}
+		c.want(r, n.Engine, true)
 		return &Reply{Network: r.Network, Joined: true}
 	}
 	if inRange && !n.Shared && !n.Swarm() { // a swarm's network cannot be shared, and complete refuses it
@@ -43,6 +46,7 @@ func (c *Core) create(in Create) *Reply {
 	if c.announce(r); c.records[r.ID] != r {
 		return &Reply{Fault: fmt.Sprintf("there are %d networks, which is the limit: remove some", len(c.records))}
 	}
+	c.want(&network{record: r}, n.Engine, true)
 	return &Reply{Network: r.Network}
 }
 
@@ -160,23 +164,4 @@ func freeSubnet6(name string, bits int, live []*network) netip.Prefix {
 		}
 	}
 	return netip.Prefix{}
-}
-
-func (c *Core) remove(in Remove) *Reply {
-	for _, n := range c.live() {
-		all := append(n.aliases, n.record)
-		switch {
-		case !n.removed.IsZero() || !slices.ContainsFunc(all, func(r *record) bool { return r.ID == in.ID }):
-			continue
-		case len(n.use) > 0:
-			return &Reply{Fault: fmt.Sprintf("the network %q still has containers: %s. Stop them, or disconnect them, first", n.Name, c.describeUse(n.use))}
-		}
-		for _, r := range all {
-			c.announce(r.change(func(w *WireNetwork) {
-				w.Removed, w.Remover, w.Options, w.Labels = c.now.UnixMilli(), c.cfg.Nickname, nil, nil
-			}))
-		}
-		return &Reply{Network: n.Network}
-	}
-	return &Reply{Fault: fmt.Sprintf("there is no network with the id %.64q", in.ID)}
 }

@@ -33,7 +33,7 @@ func (c *Core) yield(in Yield) *Reply {
 		}
 	}
 	for _, r := range own {
-		if in.Theirs[r.ID] != nil || !r.removed.IsZero() || slices.Contains(in.Drop, r.ID) {
+		if in.Theirs[r.ID] != nil || r.Removed || slices.Contains(in.Drop, r.ID) {
 			continue
 		}
 		if r.Created.UnixMilli() <= youngest {

@@ -52,6 +52,7 @@ func TestYield(t *testing.T) {
 	for i, want := range before.Networks {
 		if want.Name == "chat" {
 			want.Aliases = []string{twin.ID}
+			want.Wishes = map[string]string{wishKey(hostName(member), ""): "host0", wishKey(hostName(newcomer), ""): "host1"}
 		}
 		if got := w.hosts[member].view.Networks[i]; !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, want %+v", got, want)

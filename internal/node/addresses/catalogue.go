@@ -34,7 +34,7 @@ type Catalogue struct {
 	gone     []peer.Name
 	faults   map[string]string            // already logged, by network ID
 	warned   []string                     // the collisions that are already logged
-	undo     []string                     // IDs of new networks that could not be saved
+	undo     []networks.Input             // removals of new networks that could not be saved
 	sources  []func() []networks.Occupant // see AddOccupants
 	frames   Frames
 
@@ -102,7 +102,7 @@ func (l *Catalogue) refuse(r catalogueReply, err error) catalogueReply {
 	if !r.creates {
 		return r
 	}
-	l.undo = append(l.undo, r.Network.ID)
+	l.undo = append(l.undo, networks.Remove{ID: r.Network.ID, Engine: r.Network.Engine})
 	l.Wake()
 	return catalogueReply{Fault: fmt.Sprint("the network was not created: ", err)}
 }
@@ -126,9 +126,7 @@ func (l *Catalogue) poll() (out []networks.Input) {
 	if !slices.Equal(v.Gone, l.gone) {
 		l.gone, out = v.Gone, append(out, networks.Gone{Peers: v.Gone})
 	}
-	for _, id := range l.undo {
-		out = append(out, networks.Remove{ID: id})
-	}
+	out = append(out, l.undo...)
 	l.undo = nil
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -168,7 +166,7 @@ func (l *Catalogue) published(v *networks.View) {
 func (l *Catalogue) Create(ctx context.Context, c networks.Create) (n networks.Network, joined bool, err error) {
 	r, err := l.ask(ctx, c)
 	if err == nil && r.creates && ctx.Err() != nil { // the caller has given up
-		err = errors.Join(ctx.Err(), l.Remove(context.WithoutCancel(ctx), r.Network.ID))
+		err = errors.Join(ctx.Err(), l.Remove(context.WithoutCancel(ctx), r.Network.ID, r.Network.Engine))
 	}
 	if err != nil {
 		return n, false, err
@@ -176,9 +174,15 @@ func (l *Catalogue) Create(ctx context.Context, c networks.Create) (n networks.N
 	return r.Network, r.Joined, nil
 }
 
-// Remove removes a network on all hosts. It fails while any host has containers in it.
-func (l *Catalogue) Remove(ctx context.Context, id string) error {
-	_, err := l.ask(ctx, networks.Remove{ID: id})
+// Remove ends an engine's wish for a network, and removes it on all hosts. It fails while any host wants it or has containers in it.
+func (l *Catalogue) Remove(ctx context.Context, id, engine string) error {
+	_, err := l.ask(ctx, networks.Remove{ID: id, Engine: engine})
+	return err
+}
+
+// Want begins or ends an engine's wish for a network.
+func (l *Catalogue) Want(ctx context.Context, id, engine string, wants bool) error {
+	_, err := l.ask(ctx, networks.Want{ID: id, Engine: engine, Wants: wants})
 	return err
 }
 

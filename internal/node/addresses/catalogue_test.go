@@ -113,7 +113,7 @@ func TestTwoHosts(t *testing.T) {
 	}
 	b.SetUse(web.ID, 3)
 	until(t, a, "web", func(s *networks.Network) bool { return len(s.Use) > 0 })
-	if err := a.Remove(t.Context(), web.ID); err == nil || !strings.Contains(err.Error(), "3 on two") {
+	if err := a.Remove(t.Context(), web.ID, ""); err == nil || !strings.Contains(err.Error(), "3 on two") {
 		t.Errorf("removed with containers: %v", err)
 	}
 	b.SetUse(web.ID, 4)
@@ -123,7 +123,7 @@ func TestTwoHosts(t *testing.T) {
 	if again := a.List(); len(again) != 1 || again[0].ID != web.ID || again[0].Segment != web.Segment {
 		t.Errorf("after a restart there are %+v", again)
 	}
-	if err := a.Remove(t.Context(), web.ID); err == nil || !strings.Contains(err.Error(), "4 on two") {
+	if err := a.Remove(t.Context(), web.ID, ""); err == nil || !strings.Contains(err.Error(), "4 on two") {
 		t.Errorf("removed after a restart, before the other host has listed its containers: %v", err)
 	}
 }
@@ -139,7 +139,7 @@ func TestNothingIsLeft(t *testing.T) {
 			t.Error("created for nobody")
 		}
 	}
-	if err := l.Remove(t.Context(), "web"); err == nil { // after all of these
+	if err := l.Remove(t.Context(), "web", ""); err == nil { // after all of these
 		t.Error("removed what is not there")
 	}
 	none := func(s *networks.Network) bool { return s == nil }

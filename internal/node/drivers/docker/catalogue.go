@@ -16,7 +16,10 @@ import (
 type Catalogue interface {
 	// Create creates a network on all hosts, or joins the one with the same name. It chooses the fields that n leaves empty.
 	Create(ctx context.Context, n runtime.EngineNetwork) (networks.Network, error)
+	// Remove ends this engine's wish for a network. It fails if the network stays for others.
 	Remove(ctx context.Context, id string) error
+	// Want begins or ends this engine's wish for a network.
+	Want(ctx context.Context, id string, wants bool) error
 	List() networks.List
 	// SetUse sets the number of containers that this host has in a network.
 	SetUse(id string, containers int)
@@ -50,6 +53,14 @@ func (c catalogue) Create(ctx context.Context, net runtime.EngineNetwork) (netwo
 	asked := networks.Asked(c.engine, net)
 	made, _, err := c.Catalogue.Create(ctx, networks.Create{Network: asked, IPv6: net.IPv6, MayShare: !asked.Swarm(), Avoid: avoid})
 	return made, err
+}
+
+func (c catalogue) Remove(ctx context.Context, id string) error {
+	return c.Catalogue.Remove(ctx, id, c.engine)
+}
+
+func (c catalogue) Want(ctx context.Context, id string, wants bool) error {
+	return c.Catalogue.Want(ctx, id, c.engine, wants)
 }
 
 func (c catalogue) FreeSubnet(bits int, avoid []netip.Prefix) (netip.Prefix, error) {

@@ -18,6 +18,9 @@
 //	                                                                                       │ Catalogue.Create: a segment
 //	another host: the Catalogue has changed ─► sync: N is created in its dockerd too   ◄───┘
 //
+// Each dockerd has a copy of N. This host wants N while a client has created its copy, or while that has containers: see wishes.go. A
+// client's removal ends the wish, and Sync brings the copy back if N stays for other hosts.
+//
 // Sync also reports the subnets of dockerd's other networks to the Catalogue, and keeps dockerd from choosing those of other hosts: see
 // steer.
 //

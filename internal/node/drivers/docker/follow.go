@@ -42,7 +42,7 @@ type known struct {
 	Ours    bool // weave allocates its addresses
 	Fault   string
 	Chosen  bool `json:",omitempty"` // it was created on this host without a subnet
-	Foreign bool // another host created it, and no client on this host has asked for it
+	Leaving bool `json:",omitempty"` // weave has begun to remove it from the engine
 
 	Imported netip.Prefix `json:",omitzero"` // its subnet, if it stems from Import
 
@@ -81,7 +81,7 @@ func (n *Nets) notice(change runtime.Change) {
 	case runtime.NetworksChanged:
 		n.Poke()
 	case runtime.Died, runtime.Removed:
-		if len(n.misfits()) > 0 {
+		if len(n.misfits()) > 0 || change == runtime.Removed && n.awaitsRemovals() {
 			n.Poke()
 		}
 	}
@@ -172,6 +172,8 @@ func (n *Nets) Sync(ctx context.Context) error {
 			others[net.Name] = net.Driver
 		}
 	}
+	n.first = n.unlisted == nil
+	has := n.forgetUnlisted(ctx, there) // names that the engine still has, or that must stay free
 	listed := map[string]networks.Network{}
 	for _, c := range n.cfg.Catalogue.List() {
 		listed[c.ID] = c
@@ -183,7 +185,6 @@ func (n *Nets) Sync(ctx context.Context) error {
 	}
 	setAside()
 	var errs []error
-	has := map[string]bool{} // names that the engine still has
 	for _, net := range there {
 		if k, _ := n.lookup(net.ID); net.Name == networks.Default || k.Imported.IsValid() {
 			removed, err := n.reconcileDefault(ctx, net)
@@ -198,8 +199,10 @@ func (n *Nets) Sync(ctx context.Context) error {
 	if slices.ContainsFunc(n.cfg.Catalogue.List(), func(c networks.Network) bool { return listed[c.ID].ID == "" }) {
 		setAside() // takeOver may free a new network's subnet in Docker's allocator
 	}
-	for _, name := range n.forgetUnlisted(there) {
-		has[name] = true
+	for _, s := range n.cfg.Store.List(askedPrefix) {
+		if name := strings.TrimPrefix(s.Key, askedPrefix); !has[name] && !n.exists(name) {
+			n.unask(name)
+		}
 	}
 	shadows := map[string]string{}
 	shadowed := func(name string) bool {
@@ -239,8 +242,8 @@ func (n *Nets) noteShadows(drivers map[string]string) {
 	n.shadows = drivers
 }
 
-// reconcile finds or creates the catalogue's counterpart of one of the engine's networks. It removes the engine's network if another host
-// removed it, or if it must be recreated.
+// reconcile finds or creates the catalogue's counterpart of one of the engine's networks. It removes the engine's network if no host
+// wants it, or if it must be recreated.
 func (n *Nets) reconcile(ctx context.Context, net runtime.EngineNetwork, listed map[string]networks.Network) (removed bool, err error) {
 	k, _ := n.lookup(net.ID)
 	if n.isDeleted(net.ID) {
@@ -252,10 +255,17 @@ func (n *Nets) reconcile(ctx context.Context, net runtime.EngineNetwork, listed 
 			c = winner
 		}
 	}
+	if c.Removed && c.Use[n.cfg.Self] > 0 { // its remover had not heard of these containers
+		if successor, err := n.cfg.Catalogue.Create(ctx, net); err == nil {
+			c = successor
+		}
+	}
 	if there && !(c.Winner != "" && k.Chosen) {
 		n.record(net, c)
-		return false, nil
+		return false, n.reportWish(ctx, net, c)
 	}
+	_, asked := n.asked(net.Name)
+	abandoned := !there && addresses.Abandoned(n.cfg.Store, k.Listed)
 	used, err := n.cfg.Engine.NetworkUsed(ctx, net.ID)
 	switch {
 	case err != nil:
@@ -263,12 +273,12 @@ func (n *Nets) reconcile(ctx context.Context, net runtime.EngineNetwork, listed 
 	case there && (used || n.cfg.Catalogue.Remove(ctx, c.ID) != nil): // it cannot move to another subnet
 		n.record(net, c)
 		return false, nil
-	case !there && k.Listed != "" && !used: // a network with stopped containers is published again, since they refer to its ID
+	case !there && k.Listed != "" && !used && (!asked || abandoned): // one that this host wants is published again
 		if err = n.remove(ctx, net.ID); err == nil {
 			n.cfg.Log.Info("a network was removed on another host", "network", net.Name)
 		}
 		return err == nil, err
-	case !there && addresses.Abandoned(n.cfg.Store, k.Listed):
+	case abandoned:
 		n.record(net, n.successor(net, k.Listed))
 		return false, nil
 	}
@@ -313,11 +323,16 @@ func (n *Nets) publish(ctx context.Context, net runtime.EngineNetwork, used bool
 		n.record(net, networks.Network{Fault: fault})
 		return false, nil
 	}
+	if k, _ := n.lookup(net.ID); k.Listed == "" {
+		n.ask(net)
+	}
 	// Docker's own allocator would repeat the addresses that it allocated on the first host.
 	if !sameSubnets(c.ForEngine(), net) || joins && !used && !slices.Contains(n.cfg.Drivers, net.IPAM) {
 		n.cfg.Log.Info("a network is recreated to match other hosts", "network", net.Name, "subnet", c.Subnet)
-		err = n.remove(ctx, net.ID)
-		return err == nil, err
+		if err = n.remove(ctx, net.ID); err == nil { // its client is about to start containers
+			_, err = n.createInEngine(ctx, c)
+		}
+		return false, err
 	}
 	if n.record(net, c); n.isDeleted(net.ID) {
 		_ = n.cfg.Catalogue.Remove(ctx, c.ID) // DeleteNetwork may have done it
@@ -353,9 +368,12 @@ func sameSubnets(a, b runtime.EngineNetwork) bool {
 	return slices.EqualFunc(a.Subnets, b.Subnets, func(x, y runtime.NetworkSubnet) bool { return x.Prefix == y.Prefix })
 }
 
-// createInEngine creates a network of the catalogue in the engine.
+// createInEngine creates a network of the catalogue in the engine. The copy keeps the labels that a client on this host has given it.
 func (n *Nets) createInEngine(ctx context.Context, c networks.Network) (id string, err error) {
 	net := c.ForEngine()
+	if labels, _ := n.asked(c.Name); len(labels) > 0 {
+		net.Labels = labels
+	}
 	n.creating.Store(&net.Subnets)
 	defer n.creating.Store(nil)
 	net.Driver, net.IPAM = n.cfg.Drivers[0], n.cfg.Drivers[0]
@@ -364,11 +382,6 @@ func (n *Nets) createInEngine(ctx context.Context, c networks.Network) (id strin
 	}
 	net.ID = id
 	n.record(net, c)
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	k := n.known[id]
-	k.Foreign = c.ID != ""
-	n.known[id] = k
 	return id, nil
 }
 
@@ -382,13 +395,21 @@ func (n *Nets) isCreating(p netip.Prefix) bool {
 func (n *Nets) remove(ctx context.Context, id string) error {
 	n.mu.Lock()
 	n.removing[id] = true
+	k, linked := n.known[id]
+	if linked {
+		k.Leaving = true
+		n.known[id] = k
+	}
 	n.mu.Unlock()
+	if linked { // or the next daemon might take the removal for a client's
+		n.cfg.Store.KeepJSON(networkPrefix+id, k)
+	}
 	err := n.cfg.Engine.RemoveNetwork(ctx, id)
 	n.mu.Lock()
 	delete(n.removing, id)
 	n.mu.Unlock()
 	if err == nil {
-		n.forget(id)
+		n.unlink(id)
 	}
 	return err
 }
@@ -430,7 +451,7 @@ func (n *Nets) record(net runtime.EngineNetwork, c networks.Network) {
 	k.outOfRange = n.outOfRange(net)
 	n.mu.Lock()
 	had, ok := n.known[net.ID]
-	k.Foreign, k.Imported = had.Foreign, had.Imported
+	k.Imported = had.Imported
 	n.known[net.ID] = k
 	delete(n.created, net.ID)
 	n.Alias(net.ID, k.Listed)
@@ -438,7 +459,7 @@ func (n *Nets) record(net runtime.EngineNetwork, c networks.Network) {
 		delete(n.chosen, s.Prefix)
 	}
 	n.mu.Unlock()
-	if why := runtime.IgnoredOptions(net.Options, net.IPv6); len(why) > 0 && (!ok || n.unlisted == nil) { // once in each daemon
+	if why := runtime.IgnoredOptions(net.Options, net.IPv6); len(why) > 0 && (!ok || n.first) { // once in each daemon
 		n.cfg.Log.Warn("options of a network have no effect", "network", net.Name, "why", strings.Join(why, "; "))
 	}
 	if !ok || had != k {
@@ -447,7 +468,8 @@ func (n *Nets) record(net runtime.EngineNetwork, c networks.Network) {
 	}
 }
 
-func (n *Nets) forget(id string) {
+// unlink deletes what record has saved.
+func (n *Nets) unlink(id string) {
 	n.mu.Lock()
 	delete(n.known, id)
 	n.Alias(id, "")
@@ -455,9 +477,10 @@ func (n *Nets) forget(id string) {
 	n.cfg.Store.Keep(store.Save{Key: networkPrefix + id})
 }
 
-// forgetUnlisted forgets the networks that the engine no longer lists. It keeps those for which DeleteNetwork may still be called, and
-// returns their names. The caller holds n.syncing.
-func (n *Nets) forgetUnlisted(there []runtime.EngineNetwork) (leaving []string) {
+// forgetUnlisted forgets the networks that the engine no longer lists. It keeps those for which DeleteNetwork may still be called. It
+// returns their names, and those of the networks that a client may be replacing. The caller holds n.syncing.
+func (n *Nets) forgetUnlisted(ctx context.Context, there []runtime.EngineNetwork) (leaving map[string]bool) {
+	leaving = map[string]bool{}
 	gone := func(id string, _ bool) bool {
 		return !slices.ContainsFunc(there, func(net runtime.EngineNetwork) bool { return net.ID == id })
 	}
@@ -472,14 +495,29 @@ func (n *Nets) forgetUnlisted(there []runtime.EngineNetwork) (leaving []string) 
 		switch {
 		case !gone(id, true):
 			continue
-		case was == nil || k.Listed == "" || seen && time.Since(since) >= deleteGrace: // first sync: removed while no daemon ran
+		case k.Leaving || seen && time.Since(since) >= deleteGrace:
+			n.unlink(id)
+			continue
+		case k.Listed == "":
 			n.forget(id)
+			continue
+		case n.first: // a client removed it while no daemon ran
+			n.forget(id)
+			_ = n.cfg.Catalogue.Remove(ctx, k.Listed) // it may stay for other hosts
 			continue
 		case !seen:
 			since = time.Now()
 			time.AfterFunc(deleteGrace, n.Poke)
 		}
-		n.unlisted[id], leaving = since, append(leaving, k.Name)
+		n.unlisted[id] = since
+		leaving[k.Name] = true
+	}
+	for name, at := range n.freed.Range {
+		if time.Since(at.(time.Time)) < replaceTime {
+			leaving[name.(string)] = true
+		} else {
+			n.freed.CompareAndDelete(name, at)
+		}
 	}
 	return leaving
 }

@@ -68,12 +68,14 @@ type Nets struct {
 
 	stopping  atomic.Bool // Withdraw was called
 	restarted atomic.Bool // dockerd may have other pools than those last read
+	freed     sync.Map    // when clients removed networks, by name; see replaceTime
 	offeredTo sync.Map    // the container's name by netip.Prefix, from RequestAddressFor until CreateEndpoint or ReleaseAddress
 
 	syncing   sync.Mutex                              // serialises changes of the engine's networks
 	creating  atomic.Pointer[[]runtime.NetworkSubnet] // the subnets of the network that createInEngine is creating
 	shadows   map[string]string                       // see noteShadows; guarded by syncing
 	unlisted  map[string]time.Time                    // since when a known network is unlisted; nil before the first sync; guarded by syncing
+	first     bool                                    // the first sync is running; guarded by syncing
 	steered   bool                                    // Docker's next choices are free on all hosts; guarded by syncing
 	poolsRead time.Time                               // guarded by syncing
 	pools     []runtime.SubnetPool                    // Docker's; written under syncing and mu

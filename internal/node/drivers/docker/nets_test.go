@@ -65,6 +65,9 @@ func (c *fakeCatalogue) Remove(_ context.Context, id string) error {
 	return nil
 }
 
+// Want keeps no wishes, so that each removal is like one by a host that has not heard of them. TestHistories has the real catalogue.
+func (c *fakeCatalogue) Want(context.Context, string, bool) error { return nil }
+
 func (c *fakeCatalogue) List() networks.List {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -314,6 +317,11 @@ func TestSameNetworks(t *testing.T) {
 		t.Fatal(err)
 	}
 	one.sync(t)
+	if n := one.docker.network("shop"); n.Name != "" {
+		t.Error("a network is back before its client could replace it")
+	}
+	one.freed.Store("shop", time.Now().Add(-replaceTime))
+	one.sync(t)
 	if n := one.docker.network("shop"); n.Name == "" {
 		t.Error("a network is gone that another host has containers in")
 	}
@@ -512,6 +520,7 @@ func TestIdleContainersKeepTheirNetwork(t *testing.T) {
 	if err := two.docker.RemoveNetwork(t.Context(), two.docker.network("shop").ID); err != nil {
 		t.Fatal(err)
 	}
+	two.freed.Store("shop", time.Now().Add(-replaceTime))
 	one.sync(t)
 	two.sync(t)
 	if one.docker.network("shop").ID != made.ID || !sameSubnets(two.docker.network("shop"), made) {

@@ -169,6 +169,10 @@ func (d *Part) Started(ctx context.Context, c runtime.Container) error {
 		if d.imported(p) {
 			e.Aliases = slices.DeleteFunc(slices.Clone(e.Aliases), func(alias string) bool { return !strings.Contains(alias, ".") })
 		}
+		// When Compose replaces a network, it connects stopped containers without their aliases.
+		if _, service, is := strings.Cut(c.ReplicaOf(), "/"); is && c.OwnsNetwork(e.Network) && !slices.Contains(e.Aliases, service) {
+			e.Aliases = append(slices.Clone(e.Aliases), service)
+		}
 		if err := d.Ways.Assign(ctx, c, e, p, d.returns(c, p.Endpoint)); err != nil {
 			return err
 		}

@@ -61,7 +61,9 @@ func (n *Nets) Provide(ctx context.Context, net runtime.EngineNetwork) (id strin
 	if err != nil {
 		return "", err
 	}
+	n.ask(net)
 	if id, err = n.createInEngine(ctx, c); err != nil {
+		n.unask(net.Name)
 		if !joins {
 			undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 			defer cancel()
@@ -69,7 +71,6 @@ func (n *Nets) Provide(ctx context.Context, net runtime.EngineNetwork) (id strin
 		}
 		return "", err
 	}
-	n.adopt(net.Name)
 	return id, nil
 }
 
@@ -82,7 +83,7 @@ func (n *Nets) checkAdded(net runtime.EngineNetwork) error {
 	return runtime.CheckClosingOptions(net)
 }
 
-// adopt marks a network that another host created as requested on this host. The ID is "" if the network was not foreign.
+// adopt marks a network that another host created as requested on this host. The ID is "" if a client had created it here.
 func (n *Nets) adopt(name string) (id string, there bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -90,11 +91,11 @@ func (n *Nets) adopt(name string) (id string, there bool) {
 		if k.Name != name {
 			continue
 		}
-		if !k.Foreign {
+		if _, asked := n.asked(name); asked || k.Listed == "" {
 			return "", true
 		}
-		k.Foreign = false
-		n.known[id] = k
+		n.cfg.Store.KeepJSON(askedPrefix+name, nil)
+		n.Poke()
 		return id, true
 	}
 	return "", false

@@ -6,8 +6,8 @@
 //
 // # Networks
 //
-// Podman keeps one configuration file per network. It calls the plugin when it creates a network but not when it removes one, so a network
-// is removed when its file disappears. The network stays in the catalogue while another host has containers in it.
+// Podman keeps one configuration file per network. It calls the plugin when it creates a network but not when it removes one, so this host
+// wants a network as long as its file exists. The network stays in the catalogue while another host wants it.
 //
 // Unlike with Docker, weave creates no networks in Podman: `podman network create` on a second host joins the existing network. If another
 // host has removed a network whose file still exists here, the next container that joins restores it.

@@ -36,7 +36,8 @@ const (
 // Catalogue is the set of networks that all hosts share.
 type Catalogue interface {
 	Create(ctx context.Context, c networks.Create) (n networks.Network, joined bool, err error)
-	Remove(ctx context.Context, id string) error
+	Remove(ctx context.Context, id, engine string) error
+	Want(ctx context.Context, id, engine string, wants bool) error
 	List() networks.List
 	// SetLocals sets the subnets that this host uses outside of weave, as far as one source knows them.
 	SetLocals(source string, list []networks.Local) (changed bool)
@@ -111,7 +112,7 @@ func (n *Networks) Run(ctx context.Context) error {
 	}
 }
 
-// prune removes networks whose files are gone from the catalogue. n.mu must be held.
+// prune removes the networks whose files are gone from the catalogue, and wishes for exactly those that have one. n.mu must be held.
 func (n *Networks) prune(ctx context.Context) {
 	for _, path := range slices.Sorted(maps.Keys(n.files)) {
 		f := n.files[path]
@@ -127,14 +128,21 @@ func (n *Networks) prune(ctx context.Context) {
 		if _, err := os.Stat(filepath.Dir(path)); err != nil {
 			continue // the file system may not be mounted yet
 		}
-		if err := n.cfg.Catalogue.Remove(ctx, f.ID); err != nil {
+		if err := n.cfg.Catalogue.Remove(ctx, f.ID, engine); err != nil {
 			if ctx.Err() != nil {
 				return
 			}
-			n.cfg.Log.Info("cannot remove a network from the other hosts after Podman removed it here", "file", path, "why", err)
+			n.cfg.Log.Info("a network that Podman has removed here stays on the other hosts", "file", path, "why", err)
 		}
 		delete(n.files, path)
 		n.cfg.Store.Keep(store.Save{Key: prefix + path})
+	}
+	files := slices.Collect(maps.Values(n.files))
+	for _, c := range n.cfg.Catalogue.List() {
+		wants := slices.ContainsFunc(files, func(f file) bool { return f.ID == c.ID || slices.Contains(c.Aliases, f.ID) })
+		if wants != c.WantedBy(n.cfg.Self, engine) {
+			_ = n.cfg.Catalogue.Want(ctx, c.ID, engine, wants) // the next call repeats it
+		}
 	}
 }
 
@@ -303,12 +311,8 @@ func (n *Networks) wanted(req api.NetworkRequest) (networks.Create, error) {
 	return networks.Create{Network: networks.Asked(engine, asked(req)), IPv6: req.IPv6, MayShare: !req.New, Avoid: n.cfg.Avoid()}, nil
 }
 
-// removeStale removes a network that this host's Podman created and no longer has. It reports whether it removed one.
+// removeStale removes a network that this host's Podman wanted and no longer has. It reports whether it removed one.
 func (n *Networks) removeStale(ctx context.Context, name string) bool {
-	for _, s := range n.cfg.Catalogue.List() {
-		if s.Name == name && s.Engine == engine && s.Creator == n.cfg.Self {
-			return n.cfg.Catalogue.Remove(ctx, s.ID) == nil
-		}
-	}
-	return false
+	c := n.cfg.Catalogue.List().Find(name)
+	return c != nil && c.WantedBy(n.cfg.Self, engine) && n.cfg.Catalogue.Remove(ctx, c.ID, engine) == nil
 }

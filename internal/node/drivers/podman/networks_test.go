@@ -45,8 +45,13 @@ func (c *catalogue) Create(_ context.Context, in networks.Create) (networks.Netw
 	return r.Network, r.Joined, err
 }
 
-func (c *catalogue) Remove(_ context.Context, id string) error {
-	_, err := c.do(networks.Remove{ID: id})
+func (c *catalogue) Remove(_ context.Context, id, engine string) error {
+	_, err := c.do(networks.Remove{ID: id, Engine: engine})
+	return err
+}
+
+func (c *catalogue) Want(_ context.Context, id, engine string, wants bool) error {
+	_, err := c.do(networks.Want{ID: id, Engine: engine, Wants: wants})
 	return err
 }
 
@@ -183,7 +188,7 @@ func TestBroughtBack(t *testing.T) {
 	}
 	r.write(t, "shop")
 	r.tick(t)
-	if err := r.catalogue.Remove(t.Context(), was.ID); err != nil {
+	if err := r.catalogue.Remove(t.Context(), was.ID, engine); err != nil {
 		t.Fatal(err)
 	}
 	now, err := r.JoinNetwork(t.Context(), api.NetworkRequest{Name: "shop", Subnets: was.Subnets})
@@ -262,7 +267,7 @@ func TestRestoredLabels(t *testing.T) {
 		r := newRig(t)
 		made, err := r.create(t, "shop", "")
 		file := []byte(`{"name":"shop","driver":"weave","labels":` + text + `}`)
-		if err := errors.Join(err, os.WriteFile(filepath.Join(r.dir, "shop.json"), file, 0o600), r.catalogue.Remove(t.Context(), made.ID)); err != nil {
+		if err := errors.Join(err, os.WriteFile(filepath.Join(r.dir, "shop.json"), file, 0o600), r.catalogue.Remove(t.Context(), made.ID, engine)); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := r.JoinNetwork(t.Context(), api.NetworkRequest{Name: "shop", Subnets: made.Subnets}); err != nil {
