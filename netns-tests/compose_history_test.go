@@ -12,7 +12,7 @@ import (
 // editedCompose is a compose file whose network takes further settings.
 const editedCompose = `
 services:
-  db: {image: %[1]s, command: sleep 1000, restart: always, stop_grace_period: 0s}
+  db: {image: %[1]s, command: sleep 1000, restart: always, stop_grace_period: 0s, networks: {default: {aliases: [store]}}}
   web: {image: %[1]s, command: sleep 1000, restart: always, stop_grace_period: 0s}
 networks:
   default: {driver: weavemesh, %s}
@@ -34,6 +34,7 @@ func TestDockerNetworksOutlastOneHost(t *testing.T) {
 	works := func() {
 		t.Helper()
 		findsByName(t, two, "shop-web-1", "db")
+		findsByName(t, two, "shop-web-1", "store")
 		findsByName(t, one, "shop-db-1", "web")
 		for _, m := range ms {
 			prints(t, `"Problems": ?\[\]`, m.Weave, "status", "--json")

@@ -63,10 +63,8 @@ func TestDockerDamagedAttachments(t *testing.T) {
 		good(t, m.Docker(words("network connect weave shop-db-1")...)) // Compose has not named it there
 		good(t, m.Docker(words("network disconnect shop_default shop-db-1")...))
 		good(t, m.Docker(words("network connect shop_default shop-db-1")...))
-		problem := prints(t, "^the container shop-db-1 is in its network shop_default without the name of its service shop/db.*$", m.Weave, interfaceProblems...)
-		good(t, compose(regexp.MustCompile("run 'docker compose ([^']+)'").FindStringSubmatch(problem)[1]))
+		names(t, m, "db.shop_default", addressIn(t, m, "shop_default", "shop-db-1"))
 		prints(t, "^$", m.Weave, interfaceProblems...)
-		prints(t, `^\d`, m.Weave, "dns-lookup", "db.shop_default")
 	})
 }
 

@@ -207,9 +207,6 @@ func (d *Part) auditOne(c runtime.Container, networks []runtime.EngineNetwork) (
 			problems = append(problems, notConnected(c.Name, n.Name, e.Aliases, "Docker could not connect and will need for its next start"))
 		case listed && !d.handedOver(e.ID) && !d.Withdrawals.Withdrawn(e.ID):
 			problems = append(problems, fmt.Sprintf("the container %s has no interface in its network %s; run 'docker restart %[1]s'", c.Name, n.Name))
-		case listed && now[n.Name].lacksService(c, e):
-			problems = append(problems, fmt.Sprintf("the container %s is in its network %s without the name of its service %s; "+
-				"run 'docker compose up -d --force-recreate --no-deps %s' in its project", c.Name, n.Name, c.Service(), serviceOf(c)))
 		}
 	}
 	if len(now) > 0 && !reflect.DeepEqual(was, now) {

@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/netip"
 	"path"
@@ -35,13 +36,7 @@ func (all memberships) update(c runtime.Container, networks []runtime.EngineNetw
 		case !listed:
 			others = append(others, n)
 		case e.ID != "": // otherwise its `network connect` has failed
-			m := membership{Run: run, Aliases: e.Aliases, Subnets: prefixesOf(n)}
-			service := serviceOf(c)
-			given := service != "" && c.NetworkMode == n.Name || slices.Contains(all[n.Name].Aliases, service)
-			if given && !slices.Contains(m.Aliases, service) {
-				m.Aliases = append(slices.Clip(m.Aliases), service)
-			}
-			all[n.Name] = m
+			all[n.Name] = membership{Run: run, Aliases: all.aliases(c, e), Subnets: prefixesOf(n)}
 		}
 	}
 	for _, n := range others {
@@ -64,9 +59,25 @@ func serviceOf(c runtime.Container) string {
 	return path.Base(c.Service())
 }
 
-// lacksService reports whether a container was connected again without the name of its service.
-func (m membership) lacksService(c runtime.Container, e runtime.Endpoint) bool {
-	return slices.Contains(m.Aliases, serviceOf(c)) && !slices.Contains(e.Aliases, serviceOf(c))
+// aliases returns a container's aliases in a network. If it was connected again without the name of its service, as Compose does when it
+// replaces a network, they include that name and its earlier aliases.
+func (all memberships) aliases(c runtime.Container, e runtime.Endpoint) []string {
+	service := serviceOf(c)
+	had := all[e.Network].Aliases
+	given := service != "" && c.NetworkMode == e.Network || slices.Contains(had, service)
+	if !given || slices.Contains(e.Aliases, service) {
+		return e.Aliases
+	}
+	list := slices.Concat(e.Aliases, had, []string{service})
+	slices.Sort(list)
+	return slices.Compact(list)
+}
+
+// savedMemberships returns what the audit has saved of a container.
+func (d *Part) savedMemberships(id string) (all memberships) {
+	text, _ := d.Store.Get(membershipsPrefix + id)
+	_ = json.Unmarshal(text, &all) // there may be none
+	return all
 }
 
 // infer returns a membership that was never recorded. It reports whether the container was created in the

@@ -166,12 +166,9 @@ func (d *Part) Started(ctx context.Context, c runtime.Container) error {
 		if p.Endpoint.Sandbox == "" { // this daemon has missed Join
 			d.Ports.SetSandbox(e.ID, c.Sandbox)
 		}
+		e.Aliases = d.savedMemberships(c.ID).aliases(c, e)
 		if d.imported(p) {
 			e.Aliases = slices.DeleteFunc(slices.Clone(e.Aliases), func(alias string) bool { return !strings.Contains(alias, ".") })
-		}
-		// When Compose replaces a network, it connects stopped containers without their aliases.
-		if _, service, is := strings.Cut(c.ReplicaOf(), "/"); is && c.OwnsNetwork(e.Network) && !slices.Contains(e.Aliases, service) {
-			e.Aliases = append(slices.Clone(e.Aliases), service)
 		}
 		if err := d.Ways.Assign(ctx, c, e, p, d.returns(c, p.Endpoint)); err != nil {
 			return err
