@@ -25,7 +25,8 @@ func TestDockerNetworksOutlastOneHost(t *testing.T) {
 	t.Parallel()
 	needs(t, "docker-compose")
 	ms := dockers(t, 2)
-	one, two := ms[0], ms[1]
+	one := ms[0]
+	two := ms[1]
 	compose := func(m *lab.Machine, settings, args string) lab.Result {
 		writeOn(t, m, "/run/compose.yaml", fmt.Sprintf(editedCompose, lab.ImageName, settings))
 		return m.Run(words("docker-compose -p shop -f /run/compose.yaml %s", args)...)

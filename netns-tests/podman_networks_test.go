@@ -228,7 +228,8 @@ func TestPodmanNetworksChange(t *testing.T) {
 	good(t, one.Podman("rm", "-f", "-t", "0", "fixed", "left"))
 	good(t, one.Podman("network", "rm", "shop"))
 	good(t, two.Podman("network", "rm", "shop"))
-	good(t, one.Podman("network", "create", "-d", "weave", "--subnet", "10.61.0.0/24", "shop")) // nothing is left of the old one
+	// Nothing is left of the old one, once the other host has noticed that its file is gone.
+	succeeds(t, one.Podman, "network", "create", "-d", "weave", "--subnet", "10.61.0.0/24", "shop")
 	if got := good(t, one.Run("ip", "-o", "link")); strings.Contains(got, "weaveout") {
 		t.Errorf("nobody needs a way out, and there is\n%s", got)
 	}

@@ -75,7 +75,10 @@ func (c *Core) removeUnwanted(n *network) bool {
 	}
 	for _, r := range n.records() {
 		c.announce(r.change(func(w *WireNetwork) {
-			w.Removed, w.Remover, w.Options, w.Labels = c.now.UnixMilli(), c.cfg.Nickname, nil, nil
+			w.Removed = c.now.UnixMilli()
+			w.Remover = c.cfg.Nickname
+			w.Options = nil
+			w.Labels = nil
 		}))
 	}
 	return true

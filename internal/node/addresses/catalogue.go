@@ -61,7 +61,10 @@ type catalogueReply struct {
 // openCatalogue loads the saved networks and returns the Catalogue. It takes the host's identity from the mesh, and only the ranges from cfg.
 func openCatalogue(cfg networks.Config, st *store.Store, m *cluster.Mesh, frames Frames, log *slog.Logger) *Catalogue {
 	self := m.View.Load().Self
-	cfg.Name, cfg.Nickname, cfg.Incarnation, cfg.Rand = self.Name, self.Nickname, self.Incarnation, cluster.NewRand()
+	cfg.Name = self.Name
+	cfg.Nickname = self.Nickname
+	cfg.Incarnation = self.Incarnation
+	cfg.Rand = cluster.NewRand()
 	l := &Catalogue{
 		core: networks.New(cfg), self: self.Name, mesh: m, store: st, frames: frames, log: log, locals: map[string][]networks.Local{},
 		faults: map[string]string{}, uses: map[string]int{}, watchers: map[chan struct{}]bool{}, coming: map[*networks.Occupant]bool{},
@@ -110,7 +113,8 @@ func (l *Catalogue) refuse(r catalogueReply, err error) catalogueReply {
 // poll returns inputs for what has changed: occupants, peers, the kernel path, networks to remove, numbers of containers and local subnets.
 func (l *Catalogue) poll() (out []networks.Input) {
 	out = append(out, l.pollOccupants()) // first, see networks.Occupy; the log ignores an equal list
-	v, now := l.mesh.View.Load(), map[peer.Name]networks.Peer{}
+	v := l.mesh.View.Load()
+	now := map[peer.Name]networks.Peer{}
 	for _, p := range v.Peers {
 		if !p.Outdated {
 			now[p.Name] = networks.Peer{Incarnation: p.Incarnation, Nickname: p.Nickname}
@@ -121,10 +125,12 @@ func (l *Catalogue) poll() (out []networks.Input) {
 		out = append(out, networks.Reachable{Peers: now})
 	}
 	if now := l.mesh.Carried(); !maps.Equal(now, l.carried) {
-		l.carried, out = now, append(out, networks.Carried{Peers: now})
+		l.carried = now
+		out = append(out, networks.Carried{Peers: now})
 	}
 	if !slices.Equal(v.Gone, l.gone) {
-		l.gone, out = v.Gone, append(out, networks.Gone{Peers: v.Gone})
+		l.gone = v.Gone
+		out = append(out, networks.Gone{Peers: v.Gone})
 	}
 	out = append(out, l.undo...)
 	l.undo = nil
@@ -135,7 +141,8 @@ func (l *Catalogue) poll() (out []networks.Input) {
 	}
 	clear(l.uses)
 	if l.newLocals {
-		l.newLocals, out = false, append(out, networks.Locals{List: l.allLocals()})
+		l.newLocals = false
+		out = append(out, networks.Locals{List: l.allLocals()})
 	}
 	return out
 }
@@ -148,7 +155,8 @@ func (l *Catalogue) published(v *networks.View) {
 		if s.Fault == "" {
 			continue
 		}
-		if faults[s.ID] = s.Fault; l.faults[s.ID] == "" {
+		faults[s.ID] = s.Fault
+		if l.faults[s.ID] == "" {
 			l.log.Warn("a network has a conflict and should not be used", "name", s.Name, "id", s.ID, "reason", s.Fault)
 		}
 	}
@@ -248,7 +256,8 @@ func (l *Catalogue) Describe(_ context.Context, d *api.Description) {
 	if !d.Wants(api.WithCatalogue) {
 		return
 	}
-	v, catalogue := l.mesh.View.Load(), l.View()
+	v := l.mesh.View.Load()
+	catalogue := l.View()
 	for _, s := range catalogue.Networks {
 		one := api.NetworkStatus{Name: s.Name, Subnets: api.Texts(s.Prefixes()), Fault: s.Fault, Warning: catalogue.Collision(&s)}
 		for name, count := range s.Use {
