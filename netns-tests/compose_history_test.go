@@ -93,3 +93,33 @@ func TestDockerNetworksOutlastOneHost(t *testing.T) {
 		prints(t, `^\[\]$|^$`, m.Weave, "status", "networks", "--json")
 	}
 }
+
+// Beside a host that announces no wishes, a prune takes no network from its creator, and nothing is left after a removal on both.
+func TestDockerNetworksBesidePreviousRelease(t *testing.T) {
+	area.In(t, area.Engines)
+	t.Parallel()
+	needs(t, "dockerd", "docker", "busybox")
+	ms := machines(t, 2)
+	now := ms[0]
+	previous := ms[1]
+	previous.Host.Bin = releaseBinary(t, previousRelease)
+	for i, m := range ms {
+		must(t, m.StartDocker(), m.Import("docker", lab.ImageName, idles))
+		good(t, m.Weave("launch", ms[1-i].Host.IP))
+	}
+	good(t, now.Docker("network", "create", "-d", "weavemesh", "shop"))
+	subnet := subnetOf(t, previous, "shop")
+	good(t, previous.Docker("network", "prune", "-f"))
+	if got := subnetOf(t, previous, "shop"); got != subnet {
+		t.Errorf("the network has come back with %s, want %s", got, subnet)
+	}
+	good(t, previous.Docker("run", "-d", "--name", "web", "--net", "shop", lab.ImageName))
+	succeeds(t, now.Docker, "run", "--rm", "--net", "shop", lab.ImageName, "ping", "-c1", "-W2", "web")
+	good(t, now.Docker("network", "rm", "shop"))
+	subnetOf(t, now, "shop")
+	good(t, previous.Docker("rm", "-f", "web"))
+	good(t, previous.Docker("network", "rm", "shop"))
+	for _, m := range ms {
+		prints(t, "^weave$", m.Docker, "network", "ls", "--filter", "driver=weavemesh", "--format", "{{.Name}}")
+	}
+}
