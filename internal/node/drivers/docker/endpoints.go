@@ -117,7 +117,7 @@ func (n *Nets) DeleteNetwork(ctx context.Context, id string) error {
 	}
 	n.forget(id)
 	if err := n.cfg.Catalogue.Remove(ctx, k.Listed); err != nil { // dockerd removes it regardless, and Sync restores it
-		n.cfg.Log.Warn("cannot remove a network from the other hosts; it will be recreated here", "network", k.Name, "why", err)
+		n.cfg.Log.Info("a network that Docker has removed here stays on the other hosts, and will be recreated", "network", k.Name, "why", err)
 	}
 	n.Poke()
 	return nil
