@@ -504,6 +504,8 @@ func (h *host) Stock(ctx context.Context, first netip.Addr, more []netip.Prefix)
 	return h.do(ctx, ipam.Stock{ID: h.id(), First: first, More: more})
 }
 
+func (h *host) RefreshKept(context.Context) {}
+
 func (h *host) Prime(ctx context.Context) error { return h.do(ctx, ipam.Prime{ID: h.id()}) }
 
 func (h *host) Free(ctx context.Context, ownerID string, a netip.Addr) error {

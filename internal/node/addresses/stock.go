@@ -160,6 +160,7 @@ func (s *Subnets) restock(ctx context.Context, all networks.List) error {
 		s.stock.stocked = map[netip.Prefix]bool{}
 		s.stock.asked = map[netip.Addr]bool{}
 	}
+	s.Addresses.RefreshKept(ctx) // or other hosts could take the addresses of a new network that are this host's already
 	if err := briefly(ctx, s.Addresses.Prime); err != nil {
 		return err
 	}

@@ -51,6 +51,8 @@ type Addresses interface {
 	Acquire(ctx context.Context, p netip.Prefix) error
 	// Stock is like Acquire for the address first. Its owner also grants what it has free in more.
 	Stock(ctx context.Context, first netip.Addr, more []netip.Prefix) error
+	// RefreshKept makes the allocator keep the addresses that this host will need.
+	RefreshKept(ctx context.Context)
 	// Prime waits until the range is divided.
 	Prime(ctx context.Context) error
 	Free(ctx context.Context, ownerID string, a netip.Addr) error

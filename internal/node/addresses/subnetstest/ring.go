@@ -79,6 +79,8 @@ func (r Ring) Owner(a netip.Addr) (self, away bool) { return r.has(a), false }
 
 func (Ring) View() *ipam.View { return &ipam.View{} }
 
+func (Ring) RefreshKept(context.Context) {}
+
 func (Ring) Prime(context.Context) error { return nil }
 
 func (Ring) Stock(context.Context, netip.Addr, []netip.Prefix) error { return nil }
