@@ -122,9 +122,16 @@ func TestPolicyInManyNetworks(t *testing.T) {
 		must(t, err)
 		return pid
 	}
+	inTime := func(when string, usedBefore time.Duration, answers func() error) {
+		t.Helper()
+		eventually(t, 3*watchdog, answers)
+		if used := lab.ProcessorTime(daemon()) - usedBefore; used > watchdog/2 { // the clock would measure the other tests too
+			t.Errorf("%s: the daemon has answered after %v of processor time, want at most %v", when, used, watchdog/2)
+		}
+	}
 	answersMeanwhile := func(when string, usedBefore time.Duration) {
 		t.Helper()
-		eventually(t, watchdog, func() error {
+		inTime(when, usedBefore, func() error {
 			if r := h.Weave("policy", "show"); r.Stdout != large {
 				return fmt.Errorf("%s: policy show prints %d bytes and %q, want the large policy", when, len(r.Stdout), r.Stderr)
 			}
@@ -133,9 +140,6 @@ func TestPolicyInManyNetworks(t *testing.T) {
 			}
 			return nil
 		})
-		if used := lab.ProcessorTime(daemon()) - usedBefore; used > watchdog/2 { // the clock would measure the other tests too
-			t.Errorf("%s: the daemon has answered after %v of processor time, want at most %v", when, used, watchdog/2)
-		}
 		for network := 1; network <= p.count; network++ {
 			// Nothing listens there, and only the large policy lets the kernel say so.
 			if _, err := p.from.Dial(p.server(network)+":1000", time.Second); !errors.Is(err, syscall.ECONNREFUSED) {
@@ -156,7 +160,12 @@ func TestPolicyInManyNetworks(t *testing.T) {
 	}
 	answersMeanwhile("after a crash", 0)
 
-	run(t, h, "policy", "clear")
+	inTime("policy clear", lab.ProcessorTime(daemon()), func() error {
+		if r := h.Weave("policy", "clear"); r.RC != 0 { // on a busy machine the test's limit for a command ends the first
+			return fmt.Errorf("%v", r)
+		}
+		return nil
+	})
 	for network := 1; network <= p.count; network++ {
 		_, err := p.from.Ping(p.server(network), 56, soon)
 		must(t, err)
