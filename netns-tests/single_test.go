@@ -2,10 +2,12 @@ package netnstests
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"weave.example/weave/internal/testing/area"
 	"weave.example/weave/netns-tests/lab"
@@ -126,4 +128,47 @@ func TestDockerSingleSeenLate(t *testing.T) {
 	prints(t, "the copy db runs on", two.Weave, "status")
 	prints(t, "^"+addressIn(t, two, "shop", "db")+"$", one.Docker, "exec", "api", "sh", "-c", "nslookup -type=a db. | sed -n 's/^Address: //p'")
 	findsByName(t, one, "api", addressIn(t, one, "shop", "db"))
+}
+
+// A single container that leaves a network frees its names there. A name that was moved to it does not fall back to the earlier holder.
+func TestDockerSingleDisconnected(t *testing.T) {
+	area.In(t, area.Docker)
+	t.Parallel()
+	m := dockers(t, 1)[0]
+	docker := func(format string, args ...any) {
+		t.Helper()
+		good(t, m.Docker(words(format, args...)...))
+	}
+	finds := func(name, want string) error {
+		r := m.Docker("exec", "client", "sh", "-c", "nslookup -type=a "+name+". | sed -n 's/^Address: //p'")
+		if r.RC != 0 || strings.TrimSpace(r.Stdout) != want {
+			return fmt.Errorf("%s should lead to %q: %v", name, want, r)
+		}
+		return nil
+	}
+	for _, network := range []string{"shop", "proxy"} {
+		docker("network create -d weavemesh %s", network)
+	}
+	for _, options := range []string{
+		"--net shop --name client", "--net shop --name db -l weave.single=true", "--net shop --name replica",
+		"--net proxy --name store -l weave.single=true", "--net shop --name other --network-alias store",
+	} {
+		docker("run -d %s %s sleep 1000", options, lab.ImageName)
+	}
+	succeeds(t, m.Weave, "dns-add", "replica", "-h", "db", "--move")
+	docker("network connect proxy replica")
+	docker("network connect shop store")
+	store := addressIn(t, m, "shop", "store")
+	eventually(t, settle, func() error { return finds("store", store) })
+	docker("network disconnect shop replica")
+	docker("network disconnect shop store")
+	other := addressIn(t, m, "shop", "other")
+	must(t, finds("db", ""), finds("db.shop", ""))
+	eventually(t, settle+30*time.Second, func() error {
+		if status := good(t, m.Weave("status")); strings.Contains(status, "other runs without") {
+			return fmt.Errorf("store keeps its name:\n%s", status)
+		}
+		return nil
+	})
+	must(t, finds("store", other), finds("db", ""), finds("db.shop", ""))
 }

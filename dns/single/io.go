@@ -23,7 +23,7 @@ type Runs struct {
 // Release ends the claim of a local container.
 type Release struct{ ID string }
 
-// Retract takes a network out of the claim of a local container that has failed to enter it.
+// Retract takes a network out of the claim of a local container that has failed to enter it, or has left it.
 type Retract struct{ ID, Network string }
 
 // Present lists the projects that have containers on this host, running or not, sorted. Their names may be moved to this host.

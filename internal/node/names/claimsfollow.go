@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"weave.example/weave/dns/single"
@@ -13,6 +14,7 @@ import (
 	"weave.example/weave/internal/util/fileutil"
 	"weave.example/weave/internal/util/queue"
 	"weave.example/weave/runtime"
+	"weave.example/weave/runtime/networks"
 )
 
 const (
@@ -20,6 +22,8 @@ const (
 	claimRetry = 5 * time.Second
 	// projectsKnown is the time after the start by which engines have started their containers, and other hosts have listed theirs.
 	projectsKnown = time.Minute
+	// disconnected is how long an attached container must lack a network to have left it. No start or connect takes as long.
+	disconnected = 30 * time.Second
 )
 
 // Check schedules a round of Reap.
@@ -64,6 +68,7 @@ func (cs *Claims) Follow(ctx context.Context) error {
 // Reap notes which containers run, and ends the claims of those that are removed and of projects that have ended, until ctx ends.
 func (cs *Claims) Reap(ctx context.Context) error {
 	var stopped map[string]time.Time // since when, by ID
+	var lacking map[single.Retract]time.Time
 	began := time.Now()
 	for {
 		select {
@@ -87,10 +92,38 @@ func (cs *Claims) Reap(ctx context.Context) error {
 				_, _ = cs.Loop.Call(ctx, single.Release{ID: id})
 			}
 		}
+		lacking = cs.retractLeft(ctx, lacking)
 		if cs.Loop.Claims().Former() != nil && time.Since(began) >= projectsKnown {
 			_, _ = cs.Loop.Call(ctx, single.Running{Projects: cs.Projects()})
 		}
 	}
+}
+
+// retractLeft takes the networks that attached containers have left out of their claims. It returns since when they lack others, for the
+// next call. A claim keeps its project's networks and the default one, to which its container may return. One that a name was moved to keeps
+// all, or an earlier holder that has yet to hear of the move would have the name there.
+func (cs *Claims) retractLeft(ctx context.Context, was map[single.Retract]time.Time) map[single.Retract]time.Time {
+	lacking := map[single.Retract]time.Time{}
+	for id, one := range cs.Loop.Claims().Own {
+		in := cs.networksOf(id)
+		if len(in) == 0 || slices.Contains(in, "") || len(one.Taken()) > 0 {
+			continue
+		}
+		for _, network := range one.Networks {
+			left := single.Retract{ID: id, Network: network}
+			switch {
+			case slices.Contains(in, network) || network == networks.Default || cs.Records.Container(id).OwnsNetwork(network):
+			case was[left].IsZero():
+				lacking[left] = time.Now()
+				time.AfterFunc(disconnected, cs.Check)
+			case time.Since(was[left]) < disconnected:
+				lacking[left] = was[left]
+			default:
+				_, _ = cs.Loop.Call(ctx, left) // fails only when ctx ends
+			}
+		}
+	}
+	return lacking
 }
 
 // claimEnds reports whether the container of a claim is removed, and has passed the claim on to any heir. In doubt the claim stays.

@@ -18,7 +18,7 @@ type scope struct {
 	sees       func(netip.Addr) bool // its addresses, in a network of weave
 	external   bool                  // the name has only addresses from `weave dns-add ADDRESS`
 	own        bool                  // the asker's project has the name there
-	empty      bool                  // the name is only kept from other projects there
+	empty      bool                  // the name is only kept from other projects, or from those that have lost it
 	rank       [4]int                // the lowest is searched first
 }
 
@@ -126,9 +126,10 @@ func (c asker) scopes(list []ports.Port, order []runtime.Endpoint, name string, 
 		sees := func(a netip.Addr) bool { return inNetwork(a) && !slices.Contains(hidden, a) }
 		isMember := func(a netip.Addr) bool { return sees(a) && len(c.Names.Holders(a)) > 0 }
 		kept := choices[i].Vacant && (choices[i].Reserved || exists) // a claim also lists aliases that weave does not serve
-		if held := kept || c.Names.Has(full, isMember); held || c.Names.Has(full, sees) {
+		held := kept || c.Names.Has(full, isMember)
+		if found := held || c.Names.Has(full, sees); found || choices[i].Reserved { // or the engine might give one that has lost the name
 			s := scope{network: c.Networks.Of(p.Segment, p.Endpoint).Name, sees: sees, external: !held, own: choices[i].Own && !choices[i].Awaited}
-			s.empty = choices[i].Awaited && choices[i].Vacant
+			s.empty = choices[i].Awaited && choices[i].Vacant || !found
 			kind := separate
 			if j := slices.IndexFunc(order, func(e runtime.Endpoint) bool { return e.ID != "" && e.ID == p.Endpoint.ID }); j >= 0 {
 				s.network = order[j].Network

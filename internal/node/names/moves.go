@@ -97,7 +97,7 @@ func (cs *Claims) Describe(_ context.Context, d *api.Description) {
 		}
 		slices.Sort(names)
 		for _, name := range slices.Compact(names) {
-			if choice := v.Choose(name, by, self); !choice.Admits(self[0]) {
+			if choice := v.Choose(name, by, self); !choice.Admits(self[0]) && choice.Unheard == "" { // Doubts describes a wait
 				d.AddProblems(api.ProblemSingle, fmt.Sprintf("%s runs without its name: %s. Rename or remove it. If it has the right data, move the name to it: "+
 					"weave dns-add %[1]s -h %[3]s --move", c.Name, choice.Reason(name), cs.Names.Cfg.Domain.Complete(name)))
 			}
