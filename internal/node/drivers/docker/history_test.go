@@ -60,7 +60,7 @@ type site struct {
 	due           bool // the driver must sync
 	apart         bool // from the sites that are not
 	engineDown    bool
-	container     string // the engine's ID of the network of the project's container; "" if there is none
+	container     string // names the container's network by its ID in the engine; "" without a container
 	running       bool   // the container runs unless the engine is down
 	used          string // the catalogue's ID of the network in which the container counts
 	ownsJobs      bool
